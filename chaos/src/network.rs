@@ -79,6 +79,7 @@ impl TestNetwork {
         let location = |at: usize| {
             let namespace = self.wan.as_ref().map(|wide| &wide.nodes[at]);
             NodeLocation {
+                advertise_peer: String::new(),
                 site: scenario.site_of(at).to_owned(),
                 region: scenario.site_of(at).to_owned(),
                 node: scenario.node_name(at),

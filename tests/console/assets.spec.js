@@ -1,6 +1,7 @@
 // Checks of the headers that the console is served with.
 
-import { expect, test } from "./support/fixtures.js";
+import { methodPath } from "../../crates/apps/console/ui/lib/connect.js";
+import { createTeam, expect, test } from "./support/fixtures.js";
 
 test("the console runs no injected script and cannot be framed", async ({ browser, cluster }) => {
   // The shared fixtures would report the violations that this test provokes.
@@ -25,4 +26,16 @@ test("the console runs no injected script and cannot be framed", async ({ browse
   await page.evaluate(() => document.body.append(Object.assign(document.createElement("iframe"), { src: "/inbox" })));
   await refused;
   await page.close();
+});
+
+test("a long response is compressed, unless its service can return credentials", async ({ cluster }) => {
+  await createTeam(cluster);
+  async function encodingOf(method) {
+    const headers = { "content-type": "application/json", authorization: "Bearer dev", "accept-encoding": "gzip" };
+    const response = await fetch(cluster.url + methodPath(method), { method: "POST", headers, body: "{}" });
+    expect((await response.text()).length).toBeGreaterThan(1_200);
+    return response.headers.get("content-encoding");
+  }
+  expect(await encodingOf("ConsoleService/ListNames")).toBe("gzip");
+  expect(await encodingOf("UserService/ListUsers")).toBeNull();
 });

@@ -125,6 +125,7 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await input(dialog, "Channel").selectOption(messenger);
   await input(dialog, "Address").fill("chen-wx");
   await submit(page, "Add");
+  await group(panel, "Earlier conversations").getByRole("button", { name: "Show" }).click();
   const earlier = group(panel, "Earlier conversations").getByRole("button", { name: /WeChat/ });
   await earlier.click();
   await expect(dialog).toContainText("You cannot read this conversation");

@@ -386,7 +386,9 @@ test("missed offers and a late first reply are explained in the agent's language
     ["zh-Hans", "转接"],
   ]) {
     await page.evaluate(
-      async (tag) => ((await import("/assets/app/preferences.js")).preferences.language.value = tag),
+      async (tag) =>
+        ((await import(new URL("preferences.js", document.querySelector("script").src))).preferences.language.value =
+          tag),
       language,
     );
     await expect(button(page, label)).toBeVisible();

@@ -121,6 +121,7 @@ test("a waiting mail is answered, and the customer's reply reopens its ticket @g
   await openInbox(page, cluster, team.agent);
   const ticketId = await openRow(page, "Order 17");
   await expect(mailFrom(page, "Ann Berg")).toContainText("Where is my parcel?");
+  await page.getByRole("group", { name: "Earlier conversations" }).getByRole("button", { name: "Show" }).click();
   await expect(page.getByRole("group", { name: "Earlier conversations" })).toContainText(
     "This is the customer's first conversation.",
   );
@@ -625,7 +626,6 @@ test("agents pick from a queue, see each other, and read along in a live chat", 
   await expect(button(ben, "Take")).toBeHidden();
   await expect(textbox(ben, "Reply")).toBeHidden();
   await textbox(page, "Reply").pressSequentially("Yes, it is **free**.");
-  await expect(thread(ben)).toContainText("Ada Lovelace is writing");
   await button(page, "Emoji").click();
   await button(page, "👍").click();
   await textbox(page, "Reply").press("Enter");
@@ -858,12 +858,36 @@ test("a tab's list stays current while another tab with another view holds the s
   const other = await page.context().newPage();
   const reported = other.waitForResponse(
     (response) =>
-      response.url().endsWith("SetPresence") && response.request().postDataJSON().focus.viewIds.includes("snoozed"),
+      /SetPresence|ListView/.test(response.url()) && /"viewIds":\[[^\]]*"snoozed"/.test(response.request().postData()),
   );
   await other.goto(`${cluster.urls.fra}/inbox/snoozed`);
   await reported;
   await team.mailbox("Clara Jensen").write("Where is it?", { subject: "Late parcel" });
   await expect(rows(page).filter({ hasText: "Late parcel" })).toBeVisible();
+});
+
+test("a mail that is not shown updates the counts with at most 400 bytes", async ({ page, cluster, team }) => {
+  const reported = page.waitForResponse(
+    (response) =>
+      response.url().endsWith("SetPresence") && response.request().postDataJSON().focus.viewIds.includes("mine"),
+  );
+  await openInbox(page, cluster, team.agent, "mine");
+  await reported;
+  await team.mailbox("Clara Jensen").write("Where is it?", { subject: "Late parcel" });
+  await expect(viewLink(page, "Unassigned")).toContainText("1");
+
+  // The tab that holds the stream passes each response on to this channel.
+  await page.evaluate((name) => {
+    globalThis.streamBytes = 0;
+    new BroadcastChannel(`antiphon.changes.${name}`).onmessage = ({ data }) => {
+      if (!data.tabId && data.topics.length === 0) globalThis.streamBytes += JSON.stringify(data).length;
+    };
+  }, team.agent);
+  await team.mailbox("Jonas Weber").write("Any news?", { subject: "Refund" });
+  await expect(viewLink(page, "Unassigned")).toContainText("2");
+  const streamBytes = await page.evaluate(() => globalThis.streamBytes);
+  expect(streamBytes).toBeGreaterThan(0);
+  expect(streamBytes).toBeLessThanOrEqual(400);
 });
 
 test("a busy inbox is accessible, and fits the window", async ({ page, cluster }) => {

@@ -45,7 +45,11 @@ test("the demo's screens show no IDs, and a queue keeps the name that its lead t
   const pattern = await idPattern(demo.api);
   await signIn(page, demo.url, "admin", "/wallboard");
   /** Changes the screen without loading the console again. */
-  const visit = (path) => page.evaluate(async (to) => (await import("/assets/app/router.js")).navigate(to), path);
+  const visit = (path) =>
+    page.evaluate(
+      async (to) => (await import(new URL("router.js", document.querySelector("script").src))).navigate(to),
+      path,
+    );
   await expect(page.getByRole("rowheader", { name: "Travel (English)" })).toBeVisible({ timeout: 60_000 });
   for (const [path, firstRow] of SCREENS) {
     await visit(path);

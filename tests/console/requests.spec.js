@@ -12,7 +12,7 @@ import { connectChannels } from "./support/simulator.js";
 const LIST = new URL("../../crates/testing/bench/console-requests.json", import.meta.url);
 const script = JSON.parse(readFileSync(LIST, "utf8"));
 const { topics, desk, supervisor } = script;
-const openConsole = [script.changes, ...script.report_focus, ...script.open_console];
+const openConsole = [script.changes, ...script.open_console];
 /** A stream's request follows one byte of flags and four of length. */
 const HEADER_BYTES = 5;
 /** A pause between two polls includes the response time, and a busy browser's delays. */
@@ -56,6 +56,8 @@ async function record(page, polls = []) {
       await expect.configure({ soft: true }).poll(missing, "listed, but not made").toEqual([]);
       return result;
     },
+    /** Lists calls whose timing the test does not control. */
+    allow: (calls) => listed.push(...calls),
     /** Waits for two pauses of each poll, and checks that their median has the listed length. */
     async expectPolls() {
       const start = made.length;
@@ -88,7 +90,7 @@ async function record(page, polls = []) {
 /** Types a reply, and waits until the page has reported that, as it does while a person writes. */
 async function typeReply(page, text) {
   const reported = page.waitForRequest(
-    (request) => request.url().endsWith("SetPresence") && request.postDataJSON().typing,
+    (request) => /(SetPresence|SendIndicator)$/.test(request.url()) && request.postDataJSON().typing,
   );
   await page.getByRole("textbox", { name: "Reply", exact: true }).click();
   await page.keyboard.type(text);
@@ -96,19 +98,24 @@ async function typeReply(page, text) {
 }
 
 /** Finds a mail, and answers it. */
-async function workOnMail(page, { step }, { phone, mail }) {
+async function workOnMail(page, { step, allow }, { phone, mail }) {
   await phone(mail, "clara@example.com", "Clara Jensen").write("Where is it?", { subject: "Late parcel" });
   await step([desk.open_view], () => openView(page, "Unassigned"));
   await step([desk.open_mail], () => openRow(page, "Late parcel"));
-  await step([desk.answer_mail], async () => {
+  // The page reads the ticket again if the change is pushed before the reply's response arrives.
+  allow(desk.answer_mail.at(-1));
+  await step([desk.answer_mail.slice(0, -1)], async () => {
     await typeReply(page, "It is on its way");
     await page.keyboard.press("Control+Enter");
   });
 }
 
 /** Accepts two chats, returns to the first, and finishes it. */
-async function workOnChats(page, { step }, team) {
-  const accept = [desk.see_offer, desk.accept_offer, desk.open_chat];
+async function workOnChats(page, { step, allow }, team) {
+  // These reads follow the ticket's first changes and the visitor's details, at some time early in a chat.
+  const [accepted, confirmed, repeatedReads] = desk.accept_offer;
+  allow(repeatedReads);
+  const accept = [desk.see_offer, accepted, confirmed, desk.open_chat];
   async function openChat(name) {
     const conversation = await team.openConversation("Hello", name);
     await acceptOffer(page);
@@ -123,15 +130,11 @@ async function workOnChats(page, { step }, team) {
     await typeReply(page, "Let me look");
     await page.keyboard.press("Enter");
   });
-  await step([desk.leave_thread, ...accept], () => openChat("Dana Customer"));
-  await step([desk.leave_thread, desk.open_chat], () =>
-    rows(page).filter({ hasText: "Casey" }).getByRole("link").click(),
-  );
+  await step(accept, () => openChat("Dana Customer"));
+  await step([desk.open_chat], () => rows(page).filter({ hasText: "Casey" }).getByRole("link").click());
   const [ended, wrappedUp] = desk.finish_chat;
   await step([ended], () => api("ConversationService/Close", { requestId: newId(), conversationId }));
-  await step([wrappedUp, desk.leave_thread, desk.open_chat], () =>
-    page.getByRole("button", { name: "Finish wrap-up" }).click(),
-  );
+  await step([wrappedUp, desk.open_chat], () => page.getByRole("button", { name: "Finish wrap-up" }).click());
 }
 
 test("a working agent's page makes the requests of the benchmark's desks", async ({ page, cluster }) => {
@@ -151,7 +154,7 @@ test("a working agent's page makes the requests of the benchmark's desks", async
 test("a wallboard makes the requests of the benchmark's wallboards", async ({ page, cluster, team }) => {
   await signIn(page, cluster.urls.fra, team.supervisor, "/wallboard");
   const calls = await record(page, supervisor.polls);
-  await calls.step([openConsole, supervisor.statistics, supervisor.open_wallboard], () =>
+  await calls.step([openConsole, script.report_focus, supervisor.statistics, supervisor.open_wallboard], () =>
     page.goto(`${cluster.urls.fra}/wallboard`),
   );
   await calls.expectPolls();
@@ -161,6 +164,8 @@ test("a wallboard makes the requests of the benchmark's wallboards", async ({ pa
 test("a report makes the requests of the benchmark's reports", async ({ page, cluster, team }) => {
   await signIn(page, cluster.urls.fra, team.supervisor, "/wallboard");
   const calls = await record(page);
-  await calls.step([openConsole, supervisor.open_report], () => page.goto(`${cluster.urls.fra}/reports`));
+  await calls.step([openConsole, script.report_focus, supervisor.open_report], () =>
+    page.goto(`${cluster.urls.fra}/reports`),
+  );
   calls.expectNothingElse();
 });

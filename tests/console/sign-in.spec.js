@@ -68,7 +68,7 @@ test("a link cannot send a user to another site after signing in", async ({ page
 });
 
 test("a screen whose files did not load offers a reload", async ({ page, cluster }) => {
-  await page.route("**/assets/cluster/index.js", (route) => route.abort(), { times: 1 });
+  await page.route("**/assets/*/cluster/index.js", (route) => route.abort(), { times: 1 });
   await page.goto(`${cluster.url}/sign-in?demo=admin&next=/cluster`);
   await page.getByRole("link", { name: "Try again" }).click();
   await expect(page.getByRole("button", { name: /drill/ }).first()).toBeVisible();

@@ -348,11 +348,14 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
 
   // A search that fills its only page says that there may be more.
   const bestMatches = page.getByText("Showing the 50 best matches");
-  await page.route("**/*TicketService/ListTickets", async (route) => {
-    if (route.request().postDataJSON()?.filter?.query !== problemId) return route.fallback();
+  await page.route("**/ListView", async (route) => {
+    if (route.request().postDataJSON()?.list.filter.query !== problemId) return route.fallback();
     const response = await route.fetch();
     const json = await response.json();
-    json.tickets = Array.from({ length: 50 }, (_, at) => ({ ...json.tickets[0], ticketId: `${problemId}${at}` }));
+    json.page.tickets = Array.from({ length: 50 }, (_, at) => ({
+      ...json.page.tickets[0],
+      ticketId: `${problemId}${at}`,
+    }));
     await route.fulfill({ response, json });
   });
   await button(page, "Filter").click();

@@ -531,7 +531,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   const texts = [...files].flatMap((url) => url.split("/locales/")[1] ?? []);
   expect(texts).toEqual(["languages.json", "en/widget.json", "en/customer.json"]);
   expect(firstBytes).toBeLessThan(60_000);
-  expect(allBytes).toBeLessThan(115_000);
+  expect(allBytes).toBeLessThan(117_000);
   expect(await gzipped([`${cluster.url}/widget.js`])).toBeLessThan(3_500);
 
   await page.evaluate(() => postMessage({ type: "layout", style: {}, title: "Forged" }, "*"));

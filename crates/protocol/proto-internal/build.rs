@@ -34,6 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".antiphon.raft.v1.FetchKeysResponse",
         ])
         .bytes(["."])
+        .btree_map(["."])
         .extern_path(".antiphon.api.v1", "::proto_api::v1")
         .compile_fds(descriptors)?;
     Ok(())

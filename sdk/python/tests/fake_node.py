@@ -15,13 +15,15 @@ class FakeNode(ThreadingHTTPServer):
     """`script` maps a method to its steps. The last step repeats, and the default is `{}`.
 
     A step is a response, an error (it has a `code`), an HTTP status, or the list of a stream's
-    messages, after which the connection is closed.
+    messages, after which the connection is closed. A response or an error sends its `sessionHeader`
+    as the session token.
     """
 
     def __init__(self, **script: list[Any]) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.script = script
         self.requests: dict[str, list[Any]] = defaultdict(list)
+        self.session_headers: dict[str, list[str | None]] = defaultdict(list)
         self.stopped = threading.Event()
         self.address = f"127.0.0.1:{self.server_port}"
         self.url = f"http://{self.address}"
@@ -41,6 +43,7 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"]))
         is_stream = "connect" in self.headers["content-type"]
         self.server.requests[method].append(json.loads(body[5:] if is_stream else body))
+        self.server.session_headers[method].append(self.headers["antiphon-session"])
         steps = self.server.script.get(method, [{}])
         step = steps.pop(0) if len(steps) > 1 else steps[0]
         if step is HANG:
@@ -51,12 +54,15 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(200, "application/connect+json")
             self.stream(step)
         elif step is not DROP:
-            self.respond(400 if "code" in step else 200, "application/json")
+            status = 400 if "code" in step else 200
+            self.respond(status, "application/json", step.get("sessionHeader"))
             self.wfile.write(json.dumps(step).encode())
 
-    def respond(self, status: int, content_type: str) -> None:
+    def respond(self, status: int, content_type: str, session: str | None = None) -> None:
         self.send_response(status)
         self.send_header("content-type", content_type)
+        if session:
+            self.send_header("antiphon-session", session)
         self.end_headers()
 
     def stream(self, messages: list[Any]) -> None:

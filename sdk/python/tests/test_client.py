@@ -78,6 +78,28 @@ class Calls(Case):
         self.client(node, self.node()).conversation.send()
         self.assertEqual(len(node.requests["Send"]), 2)
 
+    def test_local_reads_send_the_highest_positions_of_the_latest_era(self) -> None:
+        tokens = "0;0=5;1=90", "0;0=7;1=80;2=3", "700;1=3"
+        node = self.node(GetTicket=[*({"sessionHeader": it} for it in tokens), {}])
+        client = self.client(node, local_reads=True)
+        for _ in range(5):
+            client.ticket.get_ticket()
+        sent = [None, "0;0=5;1=90", "0;0=7;1=90;2=3", "700;1=3", "700;1=3"]
+        self.assertEqual(node.session_headers["GetTicket"], sent)
+
+    def test_the_session_token_of_a_refusal_moves_to_the_next_site(self) -> None:
+        first = self.node(GetTicket=[refusal("NODE_DRAINING", sessionHeader="0;1=9")])
+        second = self.node()
+        self.client(first, second, local_reads=True).ticket.get_ticket()
+        self.assertEqual(second.session_headers["GetTicket"], ["0;1=9"])
+
+    def test_no_session_token_is_sent_by_default(self) -> None:
+        node = self.node(GetTicket=[{"sessionHeader": "0;1=9"}])
+        client = self.client(node)
+        client.ticket.get_ticket()
+        client.ticket.get_ticket()
+        self.assertEqual(node.session_headers["GetTicket"], [None, None])
+
     def test_a_closed_queue_is_reported_without_a_retry(self) -> None:
         body = refusal("QUEUE_CLOSED", retryAfterMs=10, customerText="Later", metadata={"a": "b"})
         error = self.send_error(self.client(self.node(Send=[body, {}])))

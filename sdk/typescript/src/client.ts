@@ -38,6 +38,12 @@ export interface ClientOptions {
   renewToken?: () => Promise<string>;
   /** How long a call is retried after temporary failures. The default is 60,000. Keep it under 120,000. */
   retryForMs?: number;
+  /**
+   * Lets a node answer reads of tickets, customers and other records from its own replica. They still include this
+   * client's writes, but can miss another's latest. Off by default, so that a program that reacts to a webhook reads
+   * the change that caused it.
+   */
+  localReads?: boolean;
 }
 
 export interface CallOptions {
@@ -64,10 +70,11 @@ export class Client {
   #healthChecks = new AbortController();
 
   /** @param urls The addresses of one or more sites. The client starts with the first, and learns the others from it. */
-  constructor(urls: string | string[], { token = "", renewToken, retryForMs = RETRY_FOR_MS }: ClientOptions = {}) {
+  constructor(urls: string | string[], { token = "", renewToken, retryForMs = RETRY_FOR_MS, localReads = false }: ClientOptions = {}) {
     const seeds = [urls].flat().map(toOrigin);
     if (seeds.length === 0) throw new TypeError("the client needs at least one address");
     this.#connection = new Connection(seeds);
+    if (!localReads) this.#connection.session = undefined;
     this.#retryForMs = retryForMs;
     this.token = token;
     if (!renewToken) return;

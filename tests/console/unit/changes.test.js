@@ -67,7 +67,7 @@ test("a load is not repeated without the permission, or after a stop", async (co
   assert.deepEqual(reasons, ["PERMISSION_DENIED", "NETWORK"]);
 });
 
-test("paging through tickets reports the first and the last", async (context) => {
+test("paging through tickets reports only the last", async (context) => {
   const advance = pausedClock(context);
   const reported = [];
   const presence = new PresenceReporter(async ({ ticketId }) => reported.push(ticketId));
@@ -76,20 +76,32 @@ test("paging through tickets reports the first and the last", async (context) =>
     await advance(100);
   }
   await advance(60_000);
-  assert.deepEqual(reported, ["T1-1", "T1-3"]);
+  assert.deepEqual(reported, ["T1-3"]);
+});
+
+test("a report waits for the read that is going to change it", async (context) => {
+  const advance = pausedClock(context);
+  const reported = [];
+  const presence = new PresenceReporter(async ({ ticketId }) => reported.push(ticketId));
+  presence.repeat();
+  presence.waitFor(new Promise((resolve) => setTimeout(resolve, 2_000)));
+  await advance(2_000);
+  presence.set("T1-1", false);
+  await advance(400);
+  assert.deepEqual(reported, ["T1-1"]);
 });
 
 test("typing is repeated before it lapses, and a new stream learns only what still holds", async (context) => {
   const advance = pausedClock(context);
   const reported = [];
   const presence = new PresenceReporter(async ({ typing }) => reported.push(typing));
-  for (let second = 0; second < 12; second++) {
+  for (let second = 0; second < 13; second++) {
     presence.set("T1-1", true);
     await advance(1_000);
   }
   await advance(60_000);
   presence.repeat();
-  await settle();
+  await advance(1_000);
   assert.deepEqual(reported, [true, true, true, false]);
 });
 

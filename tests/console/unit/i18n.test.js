@@ -33,7 +33,7 @@ const t = translator("staff", "desk");
 before(async () => {
   globalThis.document = { documentElement: {} };
   globalThis.fetch = async (url) => {
-    const name = url.slice("/assets/locales/".length, -".json".length);
+    const name = url.split("/locales/")[1].slice(0, -".json".length);
     if (unavailable.delete(name)) return { ok: false, status: 503 };
     requested.push(name);
     return { ok: name in FILES, status: name in FILES ? 200 : 404, json: async () => FILES[name] };

@@ -5,6 +5,7 @@
 //! reads it, so a request that is refused for its credential is never parsed. The layer also serves
 //! `/openapi.json`.
 
+mod compression;
 #[cfg(test)]
 mod connect_test;
 mod errors;
@@ -21,6 +22,7 @@ use futures::stream;
 use http_body_util::BodyExt as _;
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use proto_api::rpc::Schema;
+use proto_api::session::SESSION_HEADER;
 use requests::errors::{field_invalid, internal, status};
 use tonic::codegen::http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use tonic::codegen::http::{self, HeaderMap, HeaderValue, Method, StatusCode, Version};
@@ -153,6 +155,7 @@ where
             format!("set the content-type header to {}", Encoding::Json.content_type(streaming));
         return errors::protocol_error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &message);
     };
+    let may_compress = compression::is_allowed(&method, request.headers());
     let grpc = match to_grpc(request, &method, encoding, streaming) {
         Ok(request) => {
             let Ok(grpc) = inner.oneshot(request).await;
@@ -161,12 +164,18 @@ where
         Err(refused) => refused.into_http(),
     };
     if streaming {
-        stream_response(grpc, &method, encoding)
-    } else {
-        unary_response(grpc, &method, encoding)
-            .await
-            .unwrap_or_else(|failed| errors::unary(&failed))
+        return stream_response(grpc, &method, encoding);
     }
+    let token = grpc.headers().get(SESSION_HEADER).cloned();
+    let mut response = match unary_response(grpc, &method, encoding).await {
+        Ok(response) if may_compress => compression::apply(response).await,
+        Ok(response) => response,
+        Err(failed) => errors::unary(&failed),
+    };
+    if let Some(token) = token {
+        response.headers_mut().insert(SESSION_HEADER, token);
+    }
+    response
 }
 
 /// Translates the headers of a request, and wraps its body in a translator.

@@ -20,6 +20,7 @@ pub mod merge_pages;
 mod registry;
 mod request_types;
 pub(crate) mod service_stream;
+mod session;
 pub(crate) mod stats_stream;
 mod stream;
 mod supervisor;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 
 use cell_handlers::{CellLocator, StatsSource};
 use platform::{Tracer, WallClock};
-use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin};
+use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, RecordReplica};
 use requests::methods::{Handlers, MethodTable};
 use requests::metrics::RpcMetrics;
 
@@ -46,6 +47,8 @@ pub struct EdgeDeps {
     pub request_types: RequestTypes,
     /// Forwards requests to the leader of each Raft group.
     pub leader_client: Arc<dyn LeaderClient>,
+    /// This node's replica of the control group's records.
+    pub control: Arc<dyn RecordReplica>,
     /// Provides the cluster information that clients receive, such as endpoints.
     pub cluster: Arc<dyn ClusterInfo>,
     /// Handles cluster-wide operator requests.
@@ -104,6 +107,10 @@ impl Edge {
 
     pub(crate) fn leader_client(&self) -> &dyn LeaderClient {
         &*self.0.leader_client
+    }
+
+    pub(crate) fn control(&self) -> &dyn RecordReplica {
+        &*self.0.control
     }
 
     pub(crate) fn cluster(&self) -> &dyn ClusterInfo {

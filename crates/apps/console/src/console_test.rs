@@ -7,9 +7,11 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode, request};
 use axum::response::Response;
 use service_kit::{Registry, testing};
+use ticket_model::v1::{ActorKind, MailHeaders, TicketEntry};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
+use crate::inbox_page::unfolded_mails;
 use crate::stored::PublicUrl;
 use crate::{Console, LocalNode, add_routes, register};
 
@@ -72,6 +74,46 @@ async fn assets_are_compressed_and_revalidated() {
     assert_eq!(first.headers()["content-encoding"], "gzip");
     let second = send(request().header("if-none-match", &first.headers()["etag"])).await;
     assert_eq!(second.status(), StatusCode::NOT_MODIFIED);
+}
+
+#[tokio::test]
+async fn page_preloads_its_static_imports_from_immutable_addresses() {
+    let page = send(Request::get("/inbox/mine")).await;
+    assert_eq!(page.headers()["cache-control"], "no-cache");
+    let html = axum::body::to_bytes(page.into_body(), usize::MAX).await.unwrap();
+    let html = String::from_utf8_lossy(&html);
+    let assets = format!("/assets/{}", start(false).0.info().pages_version);
+    let is_preloaded = |path| html.contains(&format!("modulepreload\" href=\"{assets}/{path}\""));
+    assert!(is_preloaded("inbox/timeline/frame.js"));
+    assert!(is_preloaded("vendor/signals-core.js"));
+    assert!(!is_preloaded("settings/index.js"));
+    assert_eq!(html.matches("/assets/").count(), html.matches(&assets).count());
+
+    let script = send(Request::get(format!("{assets}/app/main.js"))).await;
+    let caching = Vec::from_iter(script.headers().get_all("cache-control"));
+    assert_eq!(caching, ["public, max-age=31536000, immutable"]);
+}
+
+#[tokio::test]
+async fn asset_of_another_version_is_not_found_and_not_cached() {
+    let script = send(Request::get("/assets/v-0123456789abcdef/app/main.js")).await;
+    assert_eq!(script.status(), StatusCode::NOT_FOUND);
+    assert_eq!(script.headers()["cache-control"], "no-cache");
+}
+
+#[test]
+fn thread_includes_the_mails_since_the_last_reply_or_else_that_reply() {
+    let mail = |sequence, author: ActorKind| TicketEntry {
+        sequence,
+        actor_kind: author.into(),
+        public: true,
+        mail: Some(MailHeaders { has_html: true, ..MailHeaders::default() }),
+        ..TicketEntry::default()
+    };
+    let mut entries = vec![mail(1, ActorKind::Customer), mail(2, ActorKind::Staff)];
+    assert_eq!(unfolded_mails(&entries), [2]);
+    entries.extend([mail(3, ActorKind::Customer), mail(4, ActorKind::Customer)]);
+    assert_eq!(unfolded_mails(&entries), [4, 3]);
 }
 
 #[tokio::test]

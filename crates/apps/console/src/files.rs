@@ -1,127 +1,137 @@
-//! Returns the files under `ui/` and the texts as HTTP responses, with revalidation and compression.
+//! Returns the files of the current [`Bundle`] as HTTP responses, with caching and compression.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::sync::Arc;
 
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
-use rust_embed::{EmbeddedFile, RustEmbed};
 
-use crate::texts::Texts;
+use crate::bundle::{Bundle, VERSION_PREFIX};
 
 const HTML: &str = "text/html; charset=utf-8";
 const PNG: &str = "image/png";
+const IMMUTABLE: &str = "public, max-age=31536000, immutable";
 
-#[derive(RustEmbed)]
-#[folder = "ui/"]
-struct Ui;
-
-/// A file's content, and a number that changes with it.
-struct File {
-    version: u128,
-    data: Bytes,
+/// A response's body, and the same with gzip if that helps.
+#[derive(Clone)]
+struct Content {
+    media_type: &'static str,
+    plain: Bytes,
+    compressed: Option<Bytes>,
 }
 
-impl From<EmbeddedFile> for File {
-    fn from(file: EmbeddedFile) -> Self {
-        let version = version_of([&file]);
-        let data = match file.data {
-            Cow::Borrowed(embedded) => Bytes::from_static(embedded),
-            Cow::Owned(read) => Bytes::from(read),
-        };
-        Self { version, data }
-    }
-}
-
-/// Content that is derived from files, with their version, by path.
-#[derive(Default)]
-struct Cache(Mutex<BTreeMap<String, (u128, Bytes)>>);
-
-impl Cache {
-    fn get(&self, path: &str, version: u128, make: &dyn Fn() -> Option<Vec<u8>>) -> Option<Bytes> {
-        let cached = self.0.lock().get(path).cloned();
-        if let Some((_, data)) = cached.filter(|(known, _)| *known == version) {
-            return Some(data);
+impl Content {
+    fn to_response(&self, request: &HeaderMap) -> Response {
+        let headers = [(header::CONTENT_TYPE, self.media_type)];
+        match self.compressed.clone().filter(|_| accepts_gzip(request)) {
+            Some(body) => (headers, [(header::CONTENT_ENCODING, "gzip")], body).into_response(),
+            None => (headers, self.plain.clone()).into_response(),
         }
-        let data = Bytes::from(make()?);
-        self.0.lock().insert(path.to_owned(), (version, data.clone()));
-        Some(data)
     }
 }
 
-/// The files of the pages.
-#[derive(Default)]
-pub(crate) struct Files {
-    texts: Cache,
-    compressed: Cache,
+/// A bundle, and the contents that have been made from it.
+struct Served {
+    bundle: Bundle,
+    contents: Mutex<BTreeMap<String, Content>>,
 }
+
+impl Served {
+    fn new(bundle: Bundle) -> Arc<Self> {
+        Arc::new(Self { bundle, contents: Mutex::default() })
+    }
+
+    /// Returns the content for `key`, and calls `make` only the first time.
+    fn content(
+        &self,
+        key: &str,
+        media_type: &'static str,
+        make: impl FnOnce() -> Option<Bytes>,
+    ) -> Option<Content> {
+        if let Some(known) = self.contents.lock().get(key) {
+            return Some(known.clone());
+        }
+        let plain = make()?;
+        let compressed = if media_type == PNG { None } else { gzip(&plain).map(Bytes::from) };
+        let content = Content { media_type, plain, compressed };
+        self.contents.lock().insert(key.to_owned(), content.clone());
+        Some(content)
+    }
+}
+
+/// The files of the pages. They are read on first use.
+#[derive(Default)]
+pub(crate) struct Files(Mutex<Option<Arc<Served>>>);
 
 impl Files {
+    fn current(&self) -> Arc<Served> {
+        self.0.lock().get_or_insert_with(|| Served::new(Bundle::read())).clone()
+    }
+
+    /// In a debug build, adopts the changes in the source tree.
+    pub(crate) fn reload(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let bundle = Bundle::read();
+        let mut current = self.0.lock();
+        if current.as_ref().is_none_or(|served| served.bundle.version != bundle.version) {
+            *current = Some(Served::new(bundle));
+        }
+    }
+
+    pub(crate) fn version(&self) -> String {
+        self.current().bundle.version.clone()
+    }
+
     /// Returns a script, style sheet, image or texts. `path` may come from a client. HTML files are
     /// excluded, because they must not be served without their security headers.
+    ///
+    /// A path that starts with this node's version may be cached forever, and another version is not
+    /// found. A path without a version is revalidated.
     pub(crate) fn asset(&self, path: &str, request: &HeaderMap) -> Response {
-        let found = asset_type(path).and_then(|kind| Some((kind, self.find(path)?)));
-        let Some((content_type, file)) = found else {
+        let served = self.current();
+        let version = &served.bundle.version;
+        let (is_versioned, path) = match path.split_once('/') {
+            Some((first, rest)) if first == version => (true, rest),
+            Some((first, _)) if first.starts_with(VERSION_PREFIX) => return not_found(),
+            _ => (false, path),
+        };
+        let read = |media_type| served.content(path, media_type, || served.bundle.file(path));
+        let Some(content) = asset_type(path).and_then(read) else {
             return not_found();
         };
-        let tag = format!("\"{:032x}\"", file.version);
+        if is_versioned {
+            let caching = [(header::CACHE_CONTROL, IMMUTABLE)];
+            return (COMMON, caching, content.to_response(request)).into_response();
+        }
+        let tag = format!("\"{version}\"");
         let is_current =
             list(request, header::IF_NONE_MATCH).any(|known| known.trim_start_matches("W/") == tag);
         let response = if is_current {
             StatusCode::NOT_MODIFIED.into_response()
         } else {
-            self.content(path, file, content_type, request)
+            content.to_response(request)
         };
         // The tag is weak because it is the same with and without compression.
         ([(header::ETAG, format!("W/{tag}"))], COMMON, response).into_response()
     }
 
-    /// Returns an HTML file. It has no ETag, because its security headers can change without it.
-    pub(crate) fn page(&self, path: &str, request: &HeaderMap) -> Response {
-        match Ui::get(path) {
-            Some(file) => (COMMON, self.content(path, file.into(), HTML, request)).into_response(),
+    /// Returns an HTML file that also preloads the modules `later`. It has no ETag, because its
+    /// security headers can change without it.
+    pub(crate) fn page(&self, path: &str, later: &[&str], request: &HeaderMap) -> Response {
+        let served = self.current();
+        let key = format!("{path} {later:?}");
+        match served.content(&key, HTML, || served.bundle.page(path, later)) {
+            Some(content) => (COMMON, content.to_response(request)).into_response(),
             None => not_found(),
         }
     }
-
-    fn find(&self, path: &str) -> Option<File> {
-        let Some(name) = path.strip_prefix("locales/") else {
-            return Ui::get(path).map(File::from);
-        };
-        let texts = Texts::find(name)?;
-        let version = version_of(texts.sources());
-        let data = self.texts.get(path, version, &|| Some(texts.to_json()))?;
-        Some(File { version, data })
-    }
-
-    fn content(
-        &self,
-        path: &str,
-        file: File,
-        content_type: &'static str,
-        request: &HeaderMap,
-    ) -> Response {
-        let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(content_type))];
-        if content_type != PNG
-            && accepts_gzip(request)
-            && let Some(compressed) = self.compressed.get(path, file.version, &|| gzip(&file.data))
-        {
-            let encoding = [(header::CONTENT_ENCODING, "gzip")];
-            return (headers, encoding, compressed).into_response();
-        }
-        (headers, file.data).into_response()
-    }
-}
-
-/// Returns a number that changes whenever one of the files does.
-fn version_of<'a>(files: impl IntoIterator<Item = &'a EmbeddedFile>) -> u128 {
-    let bytes = files.into_iter().flat_map(|file| file.metadata.sha256_hash());
-    bytes.fold(0, |version: u128, byte| version.wrapping_mul(257).wrapping_add(byte.into()))
 }
 
 fn gzip(data: &[u8]) -> Option<Vec<u8>> {
@@ -143,12 +153,6 @@ pub(crate) fn not_found() -> Response {
 
 /// Returns the media type of an asset, or `None` if `path` cannot name one.
 fn asset_type(path: &str) -> Option<&'static str> {
-    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let is_name =
-        |name: &str| !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_name_byte);
-    if !path.split('/').all(is_name) {
-        return None;
-    }
     match path.rsplit_once('.')?.1 {
         "js" | "mjs" => Some("text/javascript; charset=utf-8"),
         "css" => Some("text/css; charset=utf-8"),

@@ -1,25 +1,29 @@
 //! Serves the web console and the chat widget.
 //!
 //! The pages are the files under `ui/`. Release builds embed them, and debug builds read them from
-//! the source tree on each request. They use only the public API.
+//! the source tree whenever a page is loaded. They use only the public API.
 //!
 //! | Module | Contents |
 //! | --- | --- |
 //! | `routes`, `files` | The HTTP routes, their security headers, and the files that they return. |
+//! | `bundle` | The files' version, and the list of modules that a page preloads. |
 //! | `texts` | The parts of the translation catalogs that the pages load. |
 //! | `origins` | The public URLs of the nodes, and the browser origins that may call the API. |
 //! | `names` | The names that screens show in place of IDs. |
 //! | `editor` | `ConfigEditorService`. |
+//! | `inbox_page` | `InboxPageService`, which combines the reads of the inbox's actions. |
 //!
 //! Invariant: serving a page or `GetConsoleInfo` reads only this node's replica of the control group,
 //! so it needs no quorum.
 
+mod bundle;
 #[cfg(test)]
 mod console_test;
 mod editor;
 #[cfg(test)]
 mod editor_test;
 mod files;
+mod inbox_page;
 mod names;
 mod origins;
 mod routes;
@@ -36,7 +40,26 @@ use widget::Widgets;
 
 pub use routes::add_routes;
 
-service_kit::include_messages!("antiphon.console", stored);
+use self::packages::console::store::v1 as stored;
+pub use self::packages::console::v1;
+
+/// The generated messages. The nesting matches the packages, because they refer to those of others.
+#[allow(clippy::single_component_path_imports, reason = "generated code uses these as paths")]
+mod packages {
+    use {assist, channels, customers, desk, knowledge, widget};
+    use {customer_regions as regions, ticket_model as tickets};
+
+    pub(crate) mod console {
+        service_kit::include_messages!("antiphon.console");
+
+        #[allow(missing_docs, clippy::all, reason = "generated code")]
+        pub(crate) mod store {
+            pub(crate) mod v1 {
+                include!(concat!(env!("OUT_DIR"), "/antiphon.console.store.v1.rs"));
+            }
+        }
+    }
+}
 
 /// The node that serves the console.
 pub struct LocalNode {
@@ -77,7 +100,7 @@ pub fn register(
         widgets,
         files: files::Files::default(),
     });
-    registry.serve(&v1::SCHEMA, &[declare], console.clone());
+    registry.serve(&v1::SCHEMA, &[declare, inbox_page::declare], console.clone());
     let publishing = origins::publish(console.clone());
     context.env.edge.spawn("public URL", publishing).detach();
     console
@@ -120,6 +143,7 @@ impl Console {
                 && auth::needs_first_admin(&self.context.store.local_control()),
             dev,
             company_name: self.context.company_name(),
+            pages_version: self.files.version(),
             wall_ms: self.context.now_ms(),
         }
     }

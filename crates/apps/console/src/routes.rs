@@ -80,8 +80,12 @@ fn home(console: &Console, request: &Request) -> Response {
 }
 
 fn asset(console: &Console, request: &Request) -> Response {
-    let path = request.uri().path().strip_prefix("/assets/");
-    (console.files).asset(path.unwrap_or_default(), request.headers())
+    let path = request.uri().path().strip_prefix("/assets/").unwrap_or_default();
+    // The help center's pages come from another service. Each of them loads this file.
+    if path == "theme.css" {
+        console.files.reload();
+    }
+    console.files.asset(path, request.headers())
 }
 
 fn favicon(console: &Console, request: &Request) -> Response {
@@ -98,7 +102,12 @@ fn service_worker(console: &Console, request: &Request) -> Response {
 }
 
 fn staff_page(console: &Console, request: &Request) -> Response {
-    page(console, "console.html", None, request)
+    let screen = match request.uri().path().split('/').nth(1).unwrap_or_default() {
+        "sign-in" | "desk" | "tickets" => "inbox",
+        screen => screen,
+    };
+    let later = ["components/rich-text.js", &format!("{screen}/index.js")];
+    preloading_page(console, "console.html", &later, None, request)
 }
 
 fn resume_page(console: &Console, request: &Request) -> Response {
@@ -140,13 +149,14 @@ fn sandboxed_frame(console: &Console, image_sources: &str, request: &Request) ->
         // After a failover, the node that served the console is gone.
         (header::CACHE_CONTROL, "max-age=86400".to_owned()),
     ];
-    let file = console.files.page("mail-frame.html", request.headers());
+    let file = console.files.page("mail-frame.html", &[], request.headers());
     (headers, file).into_response()
 }
 
 fn widget_loader(console: &Console, request: &Request) -> Response {
     let headers =
         [("access-control-allow-origin", "*"), ("cross-origin-resource-policy", "cross-origin")];
+    console.files.reload();
     let loader = console.files.asset("widget/loader.js", request.headers());
     (headers, loader).into_response()
 }
@@ -178,6 +188,18 @@ fn page(
     embedders: Option<Vec<String>>,
     request: &Request,
 ) -> Response {
+    preloading_page(console, path, &[], embedders, request)
+}
+
+/// Like [`page`], for a page whose script goes on to load the modules `later`.
+fn preloading_page(
+    console: &Console,
+    path: &str,
+    later: &[&str],
+    embedders: Option<Vec<String>>,
+    request: &Request,
+) -> Response {
+    console.files.reload();
     let own = Vec::from_iter(console.own_origins()).join(" ");
     let ancestors = match &embedders {
         Some(embedders) => format!("'self' {own} {}", embedders.join(" ")),
@@ -197,6 +219,6 @@ fn page(
         (header::REFERRER_POLICY, "strict-origin".to_owned()),
     ];
     let framing = (embedders.is_none()).then_some([(header::X_FRAME_OPTIONS, "DENY")]);
-    let file = console.files.page(path, request.headers());
+    let file = console.files.page(path, later, request.headers());
     (headers, framing, file).into_response()
 }

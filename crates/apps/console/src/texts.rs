@@ -1,74 +1,45 @@
-//! The parts of the translation catalogs that the pages load, under `/assets/locales/`.
+//! The parts of the translation catalogs that the pages load, under `locales/`.
 //!
 //! `languages.json` describes each language by its tag. `LANGUAGE/NAMESPACE.json` has the texts
 //! under one top-level key of a catalog, with English in place of those that are missing. An
 //! English plural comes with `"KEY_rules": "en"`, so that the page selects its form as English does.
 
-use rust_embed::EmbeddedFile;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
-use service_kit::locales;
 
 /// The top-level keys that pages may load.
 const NAMESPACES: [&str; 5] = ["components", "customer", "demo", "staff", "widget"];
 
-/// A JSON file that is derived from catalogs.
-pub(crate) enum Texts {
-    Languages(Vec<(&'static str, EmbeddedFile)>),
-    Namespace { name: &'static str, english: EmbeddedFile, translated: EmbeddedFile },
+/// The JSON of each language's catalog, by its tag.
+pub(crate) type Catalogs = BTreeMap<&'static str, Bytes>;
+
+/// Returns the file at `path`, which may come from a client, or `None` if there is none. A catalog
+/// that is not valid JSON counts as empty.
+pub(crate) fn file(catalogs: &Catalogs, path: &str) -> Option<String> {
+    if path == "languages.json" {
+        let mut languages = Map::new();
+        for (tag, catalog) in catalogs {
+            languages.insert((*tag).to_owned(), describe(tag, &parse(catalog)));
+        }
+        return Some(Value::Object(languages).to_string());
+    }
+    let (language, namespace) = path.strip_suffix(".json")?.split_once('/')?;
+    let namespace = NAMESPACES.into_iter().find(|name| *name == namespace)?;
+    let translation = part(catalogs.get(language)?, namespace);
+    let mut texts = part(catalogs.get("en")?, namespace);
+    mark_english_plurals(&mut texts, &translation);
+    translate(&mut texts, translation);
+    Some(texts.to_string())
 }
 
-impl Texts {
-    /// Returns the file at `path`, which may come from a client, or `None` if there is none.
-    pub(crate) fn find(path: &str) -> Option<Self> {
-        if path == "languages.json" {
-            let tags = locales::languages().into_iter();
-            let catalogs = tags.filter_map(|tag| Some((tag, locales::json(tag)?)));
-            return Some(Self::Languages(catalogs.collect()));
-        }
-        let (language, namespace) = path.strip_suffix(".json")?.split_once('/')?;
-        Some(Self::Namespace {
-            name: NAMESPACES.into_iter().find(|name| *name == namespace)?,
-            english: locales::json("en")?,
-            translated: locales::json(language)?,
-        })
-    }
-
-    /// Returns the catalogs from which the file is derived.
-    pub(crate) fn sources(&self) -> Vec<&EmbeddedFile> {
-        match self {
-            Self::Languages(catalogs) => catalogs.iter().map(|(_, catalog)| catalog).collect(),
-            Self::Namespace { english, translated, .. } => vec![english, translated],
-        }
-    }
-
-    /// Returns the file's content. A catalog that is not valid JSON counts as empty.
-    pub(crate) fn to_json(&self) -> Vec<u8> {
-        let content = match self {
-            Self::Languages(catalogs) => {
-                let mut languages = Map::new();
-                for (tag, catalog) in catalogs {
-                    languages.insert((*tag).to_owned(), describe(tag, &parse(catalog)));
-                }
-                Value::Object(languages)
-            }
-            Self::Namespace { name, english, translated } => {
-                let mut texts = part(english, name);
-                let translation = part(translated, name);
-                mark_english_plurals(&mut texts, &translation);
-                translate(&mut texts, translation);
-                texts
-            }
-        };
-        content.to_string().into_bytes()
-    }
-}
-
-fn parse(catalog: &EmbeddedFile) -> Value {
-    serde_json::from_slice(&catalog.data).unwrap_or_default()
+fn parse(catalog: &[u8]) -> Value {
+    serde_json::from_slice(catalog).unwrap_or_default()
 }
 
 /// Returns the value of a top-level key, or null.
-fn part(catalog: &EmbeddedFile, key: &str) -> Value {
+fn part(catalog: &[u8], key: &str) -> Value {
     parse(catalog).get_mut(key).map(Value::take).unwrap_or_default()
 }
 

@@ -15,6 +15,8 @@ use cells::group_markers::{self, GroupStartContext};
 use cells::intake_hook::IntakeHookClient;
 use cells::leader_balancer::LeaderBalancer;
 use cells::quorum_probe::QuorumProbe;
+use cells::reads::ScopedClient;
+use cells::record_store::{ClusterRecords, ControlReplica};
 use cells::shard_map::{ControlShardMap, ControlSync};
 use cells::{CellHost, CellHostDeps};
 use config::{Config, LiveConfig};
@@ -191,6 +193,8 @@ struct NodeServices {
     node_status: Arc<NodeStatus>,
     node_admin: LocalNodeAdmin,
     spool: Spool,
+    /// Carries the calls of the edge and the services.
+    scoped_client: Arc<ScopedClient>,
     control_sync: ControlSync,
 }
 
@@ -267,6 +271,7 @@ fn services(
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
     let streams = StreamRegistry::new(requests::limits::client_streams(connections));
     let spool = spool(build, &forwarder, &cells);
+    let scoped_client = ScopedClient::start(Arc::new(spool.clone()), &cells);
     let drills = DrillRegistry::default();
     let node_admin = node_admin(build, addresses, &forwarder, &drills, &spool);
     let registry = streams.clone();
@@ -300,6 +305,7 @@ fn services(
         node_status,
         node_admin,
         spool,
+        scoped_client,
         control_sync,
     })
 }
@@ -369,6 +375,7 @@ fn build_cells(
         hook: deps.hook.clone(),
         audit: Arc::default(),
         privacy: Arc::default(),
+        services: Arc::default(),
         anonymous: deps.live.subscribe().borrow().anonymous.clone(),
         archive: NodeArchive {
             env: env.clone(),
@@ -429,8 +436,8 @@ fn service_context(
 ) -> (ServiceContext, Arc<LocalCluster>) {
     let BuildContext { env, storage, control, deps, stop } = build;
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
-    let records = cells::record_store::ClusterRecords::new(
-        Arc::new(inner.forwarder.clone()),
+    let records = ClusterRecords::new(
+        inner.scoped_client.clone(),
         Arc::new(control.group.clone()),
         control.state.clone(),
         inner.cells.clone(),
@@ -486,7 +493,7 @@ struct ClientServices {
     health: Health,
     api: Server,
     rpc: Arc<RpcMetrics>,
-    dispatcher: Arc<dyn service_kit::Dispatcher>,
+    dispatchers: [Arc<dyn service_kit::Dispatcher>; 2],
 }
 
 async fn serve_clients(
@@ -499,8 +506,7 @@ async fn serve_clients(
     features: &Services,
 ) -> ClientServices {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
-    cells.set_audit_log(&features.audit);
-    cells.set_privacy(&features.privacy);
+    services.scoped_client.register_metrics(&features.metrics);
     let quorum_probe = control.quorum_probe(&cells);
     let stats_source = Arc::new(NodeRealtimeStats::new(
         cells,
@@ -522,7 +528,8 @@ async fn serve_clients(
     let edge = Edge::new(EdgeDeps {
         request_types: api::RequestTypes::new(features.methods.schemas()),
         audit: api::CallAudit::new(features.audit.clone(), features.methods.schemas()),
-        leader_client: Arc::new(services.spool.clone()),
+        leader_client: services.scoped_client.clone(),
+        control: ControlReplica::new(Arc::new(control.group.clone()), control.state.clone()),
         cluster: cluster.clone(),
         cluster_admin: aggregator.clone(),
         node_admin: Arc::new(services.node_admin.clone()),
@@ -555,7 +562,7 @@ async fn serve_clients(
         health,
         api,
         rpc,
-        dispatcher: crate::services::connect(features, &edge, &methods),
+        dispatchers: crate::services::connect(features, &edge, &methods, &services.cells),
     }
 }
 
@@ -691,7 +698,7 @@ pub(crate) async fn build_node(
     let running = Arc::new(RunningNode {
         addresses: listeners.addresses,
         cluster: clients.cluster,
-        _dispatcher: clients.dispatcher,
+        _dispatchers: clients.dispatchers,
         readiness_state,
         failure: watch::Sender::new(None),
         health: clients.health,
@@ -769,7 +776,8 @@ fn spawn_timekeeping(env: &Env, running: &RunningNode, node: &NodeStatus, dir: P
     let saving = clock.report_and_save(env.clone(), dir, node.problems.clone());
     let saving = stop().run_until_cancelled_owned(saving);
     env.edge.spawn("clock", saving).detach();
-    let watching = stop().run_until_cancelled_owned(node.stalls.clone().watch());
+    let watching = node.stalls.clone().watch(env.timer_clock.clone());
+    let watching = stop().run_until_cancelled_owned(watching);
     env.raft.spawn("stall monitor", watching).detach();
     let following = follow_profile(node.control.clone(), running.host.clone());
     let following = stop().run_until_cancelled_owned(following);
@@ -899,6 +907,7 @@ fn spawn_control_watchers(
         drain::watch_operator_drains(running.clone(), control.state.clone(), stop.clone());
     env.edge.spawn("drain watcher", drain_watcher).detach();
     let readiness = ReadinessMonitor {
+        timer_clock: env.timer_clock.clone(),
         identity: running.identity.clone(),
         readiness_state: running.readiness_state.clone(),
         health: running.health.clone(),

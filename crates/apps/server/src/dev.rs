@@ -29,7 +29,7 @@ use crate::start::{Node, RunMode, archive_options, run_with_archive_options};
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING_CONFIG;
 pub use platform::memory::MEMORY_ROOT;
-pub use wan::{WanLinks, one_way};
+pub use wan::{RoundTrips, WanLinks, delayed, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
 pub const SITES: [(&str, &str); 3] =
@@ -57,6 +57,8 @@ pub struct DevOptions {
     pub data: Option<PathBuf>,
     /// Whether to simulate realistic round-trip times between the sites.
     pub wan: bool,
+    /// The round-trip times that `wan` simulates.
+    pub round_trips: RoundTrips,
     /// The timing profile (set of Raft timeouts) of all Raft groups, or `None` to choose one based
     /// on `wan`.
     pub profile: Option<TimingProfile>,
@@ -91,6 +93,7 @@ impl Default for DevOptions {
             port: API_PORT,
             data: None,
             wan: false,
+            round_trips: wan::ROUND_TRIPS_MS,
             profile: None,
             routing_config: None,
             one_cell: true,
@@ -112,10 +115,7 @@ impl DevOptions {
     /// simulated WAN latency and `lan` without.
     #[must_use]
     pub fn profile(&self) -> TimingProfile {
-        let fitting = || {
-            if self.wan { wan::profile() } else { TimingProfile::Lan }
-        };
-        self.profile.unwrap_or_else(fitting)
+        self.profile.unwrap_or(if self.wan { TimingProfile::Global } else { TimingProfile::Lan })
     }
 }
 
@@ -190,7 +190,7 @@ pub async fn dev_with(
     options: DevOptions,
     archive: fn(&Config) -> ArchiveOptions,
 ) -> Result<DevCluster, NodeError> {
-    let links = WanLinks::new(options.wan);
+    let links = WanLinks::with_round_trips(options.wan.then_some(options.round_trips));
     let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
     let envs: Vec<Env> =
         configs.iter().map(|config| node_env(&env, &options, &links, config)).collect();

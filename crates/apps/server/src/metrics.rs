@@ -14,6 +14,7 @@ use bootstrap::api_tls::{self, CertificateExpiry};
 /// The metrics that the API port and each service crate declare.
 const SERVICE_METRICS: &[&[MetricDesc]] = &[
     api_tls::METRICS,
+    cells::reads::METRICS,
     service_kit::METRICS,
     assist::METRICS,
     attachments::METRICS,

@@ -42,7 +42,7 @@ pub(crate) fn spawn(env: &Env, node: &Arc<RunningNode>) {
 impl ReplicaRepair {
     async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(REPAIR_REQUEST_INTERVAL).await;
+            self.0.services.env.timer_clock.wait_for_poll(REPAIR_REQUEST_INTERVAL).await;
             let cells = self.0.cells.all();
             join_all(cells.iter().map(|cell| self.request(cell))).await;
         }

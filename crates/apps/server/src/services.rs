@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use api::Edge;
 use bootstrap::NodeError;
+use cells::CellHost;
 use cluster_keys::KeyHost;
 use control_state::RoutingConfigWatch;
-use ports::{AuditLog, Authenticator, CallResult, ConversationPrivacy};
-use proto_internal::raft::v1::ForwardCall;
-use requests::errors::internal;
+use ports::{AuditLog, Authenticator, ConversationPrivacy};
 use requests::methods::MethodTable;
-use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
+use service_kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, Store};
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
@@ -24,6 +23,7 @@ pub(crate) struct Services {
     pub(crate) methods: MethodTable,
     /// The client through which the services call the node's API.
     pub(crate) api: ApiClient,
+    pub(crate) store: Store,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
     pub(crate) privacy: Arc<dyn ConversationPrivacy>,
@@ -101,6 +101,7 @@ pub(crate) async fn start(
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),
+        store: context.store.clone(),
         authenticator,
         audit,
         privacy,
@@ -111,29 +112,20 @@ pub(crate) async fn start(
     })
 }
 
-/// Lets the services call every method in `methods`, for as long as the result is kept.
+/// Lets the services call every method in `methods`, and the cells call the services, for as long as
+/// the result is kept.
 pub(crate) fn connect(
     services: &Services,
     edge: &Edge,
     methods: &MethodTable,
-) -> Arc<dyn Dispatcher> {
-    let dispatcher: Arc<dyn Dispatcher> =
-        Arc::new(EdgeDispatcher { edge: edge.clone(), methods: methods.clone() });
-    services.api.connect(&dispatcher);
-    dispatcher
-}
-
-struct EdgeDispatcher {
-    edge: Edge,
-    methods: MethodTable,
-}
-
-#[async_trait::async_trait]
-impl Dispatcher for EdgeDispatcher {
-    async fn dispatch(&self, call: ForwardCall) -> CallResult {
-        match self.methods.get(&call.method) {
-            Some(method) => self.edge.call_for_service(method, call).await,
-            None => Err(internal(format!("{} is not a unary RPC", call.method))),
-        }
-    }
+    cells: &CellHost,
+) -> [Arc<dyn Dispatcher>; 2] {
+    let for_services: Arc<dyn Dispatcher> = edge.dispatcher(methods.clone());
+    services.api.connect(&for_services);
+    let for_cells: Arc<dyn Dispatcher> =
+        Arc::new(CellDispatcher { store: services.store.clone(), methods: methods.clone() });
+    cells.set_services(&for_cells);
+    cells.set_audit_log(&services.audit);
+    cells.set_privacy(&services.privacy);
+    [for_services, for_cells]
 }

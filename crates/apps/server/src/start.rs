@@ -76,7 +76,7 @@ pub(crate) struct RunningNode {
     pub(crate) keys: Arc<dyn KeyHost>,
     pub(crate) services: service_kit::ServiceContext,
     /// Keeps the API available to the services, which hold only a weak reference.
-    pub(crate) _dispatcher: Arc<dyn service_kit::Dispatcher>,
+    pub(crate) _dispatchers: [Arc<dyn service_kit::Dispatcher>; 2],
     pub(crate) live: LiveConfig,
     pub(crate) certificate: Arc<CertificateExpiry>,
     /// Holds the data directory lock until shutdown completes.

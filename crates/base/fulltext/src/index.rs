@@ -23,13 +23,14 @@ use tantivy::{
 
 use crate::analysis::{Word, words};
 use crate::files::{BoundedMerges, Files, Unverified};
+use crate::recent::Recent;
 
 /// The smallest buffer that tantivy accepts for an indexing thread is 15 MB.
 const WRITER_BYTES: usize = 32_000_000;
 /// The words of a query beyond this number are ignored.
 const QUERY_WORDS_MAX: usize = 64;
 /// How much more a match in the title counts than one in the text.
-const TITLE_BOOST: f32 = 2.0;
+pub(crate) const TITLE_BOOST: f32 = 2.0;
 /// How much [`Index::open`] verifies. A slow disk reads it in a few seconds.
 const OPEN_VERIFY_BYTES: usize = 256 << 20;
 /// How much each [`Index::maintain`] verifies.
@@ -84,10 +85,10 @@ pub struct Hit {
 }
 
 #[derive(Clone, Copy)]
-struct Fields {
+pub(crate) struct Fields {
     id: Field,
-    title: Field,
-    text: Field,
+    pub(crate) title: Field,
+    pub(crate) text: Field,
     filter: Field,
 }
 
@@ -217,6 +218,11 @@ impl Index {
 
     /// Returns the best matches among the committed documents, best first.
     pub fn search(&self, query: &Query<'_>) -> Result<Vec<Hit>, Error> {
+        self.search_with(&Recent::default(), query)
+    }
+
+    /// Like [`Self::search`], as if the recent changes were committed.
+    pub fn search_with(&self, recent: &Recent, query: &Query<'_>) -> Result<Vec<Hit>, Error> {
         let mut wanted: Vec<Word> = Vec::new();
         for word in words(query.text) {
             if wanted.len() < QUERY_WORDS_MAX && !wanted.contains(&word) {
@@ -230,7 +236,7 @@ impl Index {
         required.extend(query.filters.iter().map(|terms| self.filter_clause(terms)));
         let searcher = self.reader.searcher();
         self.searches.fetch_add(1, Ordering::Relaxed);
-        let top = TopDocs::with_limit(query.limit).order_by_score();
+        let top = TopDocs::with_limit(query.limit + recent.changes()).order_by_score();
         let mut hits = Vec::new();
         let required: BoxedQuery = match <[_; 1]>::try_from(required) {
             Ok([(_, text)]) => text,
@@ -239,8 +245,15 @@ impl Index {
         for (score, address) in searcher.search(&*required, &top)? {
             let stored: TantivyDocument = searcher.doc(address)?;
             let id = stored.get_first(self.fields.id).and_then(|id| id.as_str());
+            let id = id.filter(|id| !recent.replaces(id));
             hits.extend(id.map(str::to_owned).map(|id| Hit { id, score }));
+            if hits.len() == query.limit {
+                break;
+            }
         }
+        hits.extend(recent.search(&searcher, self.fields, &wanted, query)?);
+        hits.sort_by(|a, b| b.score.total_cmp(&a.score));
+        hits.truncate(query.limit);
         Ok(hits)
     }
 
@@ -451,6 +464,42 @@ mod tests {
         assert_eq!(found(&index, "Flug suitcase", false, &[]), "");
         assert_eq!(found(&index, "Flug unknown", true, &[]), "c");
         assert_eq!(found(&index, "replaced", true, &[]), "");
+    }
+
+    #[test]
+    fn recent_changes_are_found_as_if_they_were_committed() {
+        let index = Index::in_memory().unwrap();
+        fill(&index);
+        let mut recent = Recent::default();
+        let mut writer = index.writer().unwrap();
+        recent.delete("a");
+        writer.delete("a");
+        for (id, title, text, filter) in [
+            ("c", "", "My bag and my coat were lost on the way to the second airport", "closed"),
+            ("d", "Lost bag", "Flüge", "open"),
+        ] {
+            let document = Document { id, title, text, filters: &[filter.to_owned()] };
+            recent.put(&document);
+            writer.delete(id);
+            writer.add(&document).unwrap();
+        }
+        let cases = [
+            ("lost bag", false, "x open closed", "dbc"),
+            ("lost bag", false, "!open", "bc"),
+            ("Flug", false, "open", "d"),
+            ("coat Flug", false, "!x", ""),
+            ("coat unknown", true, "!x", "c"),
+            ("suitcase", true, "!x", ""),
+        ];
+        for recent in [recent, Recent::default()] {
+            for (text, any_word, conditions, ids) in cases {
+                let filters = &[conditions.split(' ').map(str::to_owned).collect()];
+                let hits = index.search_with(&recent, &Query { text, any_word, filters, limit: 3 });
+                let found: String = hits.unwrap().into_iter().map(|hit| hit.id).collect();
+                assert_eq!(found, ids, "{text} with {conditions}");
+            }
+            writer.commit("5").unwrap();
+        }
     }
 
     #[test]

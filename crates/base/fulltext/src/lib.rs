@@ -1,7 +1,8 @@
 //! Full-text search in English, German and Chinese, on tantivy.
 //!
 //! [`words`] splits text without knowing its language. An [`Index`] ranks documents by BM25. It is
-//! derived data, which its owner can always build again.
+//! derived data, which its owner can always build again. [`Recent`] makes changes searchable before
+//! they are committed.
 //!
 //! ```
 //! use fulltext::{Document, Index, Query};
@@ -18,6 +19,8 @@
 mod analysis;
 mod files;
 mod index;
+mod recent;
 
 pub use analysis::{Word, words};
 pub use index::{Document, Error, Hit, Index, Query, Writer};
+pub use recent::Recent;

@@ -363,4 +363,16 @@ mutants! {
     /// The reports keep counting the wait of a ticket that was merged into another.
     MergedWaitCounts = "merged-wait-counts"
         breaks "the reports equal the sum of the tickets' clocks";
+    /// A replica answers a session's read without having reached its token.
+    ReadIgnoresToken = "read-ignores-token"
+        breaks "a session reads its own writes, and never goes back";
+    /// A replica that was once fresh keeps answering, however old its last barrier is.
+    ReplicaStaysFresh = "replica-stays-fresh"
+        breaks "a read from a replica misses only the last 30 seconds";
+    /// A write that was decided on a leader's own replica commits in any term.
+    CommitInAnyTerm = "commit-in-any-term"
+        breaks "a deposed leader commits nothing that it read earlier";
+    /// A leader that has read its own replica and writes nothing returns without a barrier.
+    AnswerWithoutBarrier = "answer-without-barrier"
+        breaks "a deposed leader commits nothing that it read earlier";
 }

@@ -87,7 +87,7 @@ impl Env {
             indexes,
             usage: Arc::new(ProcessUsage::current()),
             tracer: Tracer::default(),
-            timer_clock: TimerClock::default(),
+            timer_clock: TimerClock::with_aligned_polls(),
         };
         Ok(Production { env, raft, edge })
     }

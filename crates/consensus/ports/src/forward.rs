@@ -45,6 +45,14 @@ pub trait LeaderClient: Send + Sync + 'static {
     async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal>;
 }
 
+/// Executes calls to the methods of a node.
+#[async_trait::async_trait]
+pub trait Dispatcher: Send + Sync {
+    /// Executes a call without the RPC's role check and the rate limits. The handler's object checks
+    /// still apply.
+    async fn dispatch(&self, call: ForwardCall) -> CallResult;
+}
+
 /// The messages that a client sends on a stream.
 ///
 /// The stream ends after a `Stop`. If it ends without one, the client has disconnected.

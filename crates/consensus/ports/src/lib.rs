@@ -5,6 +5,7 @@
 //!
 //! - `StateMachine` applies committed entries, and `Group` proposes them.
 //! - `LeaderClient` forwards client calls and streams to a group's leader.
+//! - `Scope` says how a request reads: with a quorum, from replicas, or as a leader.
 //! - `Archive` reads archived conversations, and `IntakeHook` calls an external routing service.
 //! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
 
@@ -14,6 +15,7 @@ mod group;
 mod hook;
 mod problems;
 mod record_store;
+mod scope;
 mod security;
 mod state_machine;
 
@@ -22,8 +24,8 @@ pub use archive::{
     ArchiveQuery, NoArchive,
 };
 pub use forward::{
-    CallResult, ClientStream, ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream,
-    RequestStream, ResponseStream, StreamRequest, StreamResponse, TracedRequest,
+    CallResult, ClientStream, ClusterAdmin, ClusterInfo, Dispatcher, LeaderClient, NodeAdmin,
+    OpenedStream, RequestStream, ResponseStream, StreamRequest, StreamResponse, TracedRequest,
 };
 pub use group::{
     Committed, FollowerStatus, Group, GroupStatus, Leadership, ProposeError, ReadError,
@@ -32,6 +34,7 @@ pub use group::{
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};
 pub use record_store::{RecordReplica, RecordStore, read_records};
+pub use scope::{LeaderReads, ReadMode, Scope, catch_up};
 pub use security::{AuditEvent, AuditLog, Authenticator, Caller, ConversationPrivacy};
 pub use state_machine::{
     DiskRecords, Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,

@@ -15,7 +15,7 @@ pub trait RecordStore: Send + Sync + 'static {
     /// Returns the control group and every running cell, in ascending order.
     fn groups(&self) -> Vec<u32>;
 
-    /// Runs a linearizable query on the group's leader.
+    /// Runs a query, which is linearizable unless the current [`Scope`](crate::Scope) allows a replica.
     ///
     /// If `newer_than` is set, the leader first waits up to 3 s for the store's revision to exceed
     /// it.
@@ -29,12 +29,20 @@ pub trait RecordStore: Send + Sync + 'static {
         newer_than: Option<u64>,
     ) -> Result<QueryResult, Refusal>;
 
-    /// Commits a transaction through the group's leader.
+    /// Commits a transaction through the group's leader. With `may_wait`, a cell's leader holds it for
+    /// up to a second, so that it can share a log entry with another.
     ///
     /// # Errors
     /// Returns `OUTCOME_UNKNOWN` if the transaction may have committed. After any other refusal, it
     /// was not applied.
-    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal>;
+    async fn commit(&self, group: u32, txn: Txn, may_wait: bool) -> Result<TxnResult, Refusal>;
+
+    /// Takes a barrier if the current [`Scope`](crate::Scope) has read as a leader, and no commit has
+    /// shown since that this node still led.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if a quorum does not confirm the term.
+    async fn confirm_reads(&self) -> Result<(), Refusal>;
 
     /// Returns this node's replica of the group. Every node has one of the control group.
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>>;
@@ -58,8 +66,14 @@ pub trait RecordReplica: Send + Sync + 'static {
     /// Subscribes to changes of the store's revision.
     fn revisions(&self) -> watch::Receiver<u64>;
 
-    /// Returns true if this node is the group's leader and has applied every entry of earlier terms.
-    fn is_leader(&self) -> bool;
+    /// Returns the term in which this node leads the group, once it has applied every entry of
+    /// earlier terms.
+    fn leader_term(&self) -> Option<u64>;
+
+    /// Returns true if there is a [`Self::leader_term`].
+    fn is_leader(&self) -> bool {
+        self.leader_term().is_some()
+    }
 }
 
 /// Runs lookups that may wait for the disk, on `pool`.

@@ -81,6 +81,11 @@ pub trait AuditLog: Send + Sync + 'static {
     /// The first poll queues the event, so dropping the future after that does not lose it.
     async fn record(&self, event: AuditEvent);
 
+    /// Returns false while [`Self::record`] would drop an event, because no cell takes the earlier ones.
+    fn has_room(&self) -> bool {
+        true
+    }
+
     /// Encodes the event for `ForwardCall.attached_txn`, so that it commits together with the
     /// call's change. By default, nothing is attached.
     fn attachment(&self, _event: &AuditEvent) -> Vec<u8> {

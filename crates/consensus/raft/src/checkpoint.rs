@@ -18,8 +18,9 @@ use ports::LogPosition;
 use records::Sealed;
 use storage::{Table, TableView};
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::host::Host;
 use crate::read_retry::ReadConsumer;
 use crate::replica::{CapturedState, Replica, ReplicaContext, ReplicaShared};
 use crate::serve::RaftInstance;
@@ -166,11 +167,12 @@ pub(crate) async fn run_upkeep(
     raft: RaftInstance,
     shared: Arc<ReplicaShared>,
     context: ReplicaContext,
+    host: Host,
 ) {
     let mut scrub_from = Vec::new();
     let mut scrub_at = Instant::now();
     loop {
-        sleep(UPKEEP_INTERVAL).await;
+        host.transport.env.timer_clock.wait_for_poll(UPKEEP_INTERVAL).await;
         // The file may belong to another replica by now.
         if shared.is_shutting_down.load(Ordering::Relaxed) {
             return;

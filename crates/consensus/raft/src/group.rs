@@ -36,6 +36,7 @@ use storage::{GroupId, GroupLog, SnapshotStore, Wal};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
+use crate::checkpoint::run_upkeep;
 use crate::erased::{AnyMachine, AnyReply, ErasedMachine};
 use crate::error::{MembershipError, StartError};
 use crate::host::Host;
@@ -203,7 +204,7 @@ async fn start(
         GroupRpcHandler::new(raft.clone(), context.clone(), Arc::clone(&shared), &host.transport);
     host.transport.register_group(spec.group.0, handler);
     let group_log = context.log.clone();
-    let table_task = crate::checkpoint::run_upkeep(raft.clone(), shared.clone(), context.clone());
+    let table_task = run_upkeep(raft.clone(), shared.clone(), context.clone(), host.clone());
     let maintenance =
         GroupMaintenance::new(&host, &raft, &shared, context, spec.wal, &spec.options);
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
@@ -567,6 +568,7 @@ impl Group<AnyReply> for RunningGroup {
         if mutant!(ReadWithoutQuorum) {
             return Ok(*self.shared.applied.borrow());
         }
+        self.shared.metrics.quorum_reads.inc();
         let raft = &self.raft;
         let confirm = || raft.get_read_linearizer(ReadPolicy::ReadIndex);
         let confirmed = confirm_leadership(&self.shared.synthesized_acks, confirm).await;

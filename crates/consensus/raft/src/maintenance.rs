@@ -69,6 +69,8 @@ pub(crate) async fn publish_leadership(
     loop {
         let observed = {
             let server = server.borrow_watched();
+            // Ticks only drive election timeouts, which a leader does not have.
+            raft.runtime_config().tick(!server.state.is_leader());
             if server.state.is_leader() {
                 shared.tick_pause.end();
             }
@@ -278,7 +280,7 @@ impl GroupMaintenance {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.transport.env.timer_clock.wait_for_poll(CHECK_INTERVAL) => {}
             }
             let metrics = self.raft.metrics().borrow_watched().clone();
             if metrics.running_state.is_err() {

@@ -72,6 +72,13 @@ pub const ELECTIONS: MetricDesc = MetricDesc {
     help: "Number of elections that this replica observed, including reelections of the same leader in a new term.",
     labels: &["group"],
 };
+/// Counter of linearizable reads.
+pub const QUORUM_READS: MetricDesc = MetricDesc {
+    name: "antiphon_raft_quorum_reads_total",
+    kind: MetricKind::Counter,
+    help: "Number of reads for which this replica, as the leader, asked a quorum to confirm its term.",
+    labels: &["group"],
+};
 /// Counter of the bytes of snapshots that were sent.
 pub const TRANSFER_SENT_BYTES: MetricDesc = MetricDesc {
     name: "antiphon_raft_transfer_sent_bytes_total",
@@ -105,6 +112,8 @@ pub struct Metrics {
     pub append: Histogram,
     /// The value of [`ELECTIONS`].
     pub elections: IntCounter,
+    /// The value of [`QUORUM_READS`].
+    pub quorum_reads: IntCounter,
     /// The values of [`FAILOVER_SECONDS`].
     pub failover: Histogram,
     /// The value of [`TRANSFER_SENT_BYTES`].
@@ -120,6 +129,7 @@ impl Default for Metrics {
         Self {
             append: APPEND_SECONDS.histogram(CALL_BUCKETS),
             elections: ELECTIONS.counter(),
+            quorum_reads: QUORUM_READS.counter(),
             failover: FAILOVER_SECONDS.histogram(CALL_BUCKETS),
             transfer_sent_bytes: TRANSFER_SENT_BYTES.counter(),
             transfer_received_bytes: TRANSFER_RECEIVED_BYTES.counter(),

@@ -41,7 +41,7 @@ struct Timing {
 const LEASE_MS_MAX: u64 = 1_600;
 /// openraft's shortest election timeout, in milliseconds. It also bounds a vote request, and the
 /// wait of a transfer target for the end of the log.
-const ELECTION_TIMEOUT_MS_MIN: u64 = 1_200;
+pub(crate) const ELECTION_TIMEOUT_MS_MIN: u64 = 1_200;
 const _: () = assert!(ELECTION_TIMEOUT_MS_MIN < LEASE_MS_MAX);
 /// How long a leader waits for the answer to a heartbeat, in milliseconds. Slower answers could not
 /// keep the lease valid.

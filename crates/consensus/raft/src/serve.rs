@@ -5,6 +5,7 @@
 //! decisions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -22,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::election_priority::end_lease;
 use crate::incarnation::IdentityConflict;
 use crate::log::{committed, stored_vote, to_log_id};
-use crate::profile::SharedProfile;
+use crate::profile::{ELECTION_TIMEOUT_MS_MIN, SharedProfile};
 use crate::replica::{Replica, ReplicaContext, ReplicaShared};
 use crate::rollback_guard::RollbackGuard;
 use crate::snapshot_receiver::{SnapshotCall, SnapshotReceiver};
@@ -239,7 +240,8 @@ impl InboundHandler for GroupRpcHandler {
                 *self.shared.last_quorum_contact.lock() = now;
             }
             // openraft restarted its election timer after the call arrived, so this pause is safe.
-            let pause = self.profile.get().heartbeat().saturating_sub(arrived.elapsed());
+            let pause =
+                Duration::from_millis(ELECTION_TIMEOUT_MS_MIN).saturating_sub(arrived.elapsed());
             self.shared.tick_pause.begin(pause);
         }
         PeerResponse::Append(pb::AppendResponse {

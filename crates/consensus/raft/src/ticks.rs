@@ -49,7 +49,7 @@ impl Ticker {
             tokio::select! {
                 biased;
                 () = self.pause.resumed.notified() => due = TokioInstant::now(),
-                () = TokioRuntime::sleep_until(until) => due = until,
+                () = TokioRuntime::sleep_until(aligned(until, self.origin)) => due = until,
             }
         }
     }
@@ -57,8 +57,8 @@ impl Ticker {
 
 /// Pauses a follower's ticks just after it receives a heartbeat.
 ///
-/// A follower uses ticks only to check its election timeout, which is always longer than one
-/// heartbeat interval.
+/// A follower uses ticks only to check its election timeout, so it needs none until the shortest one
+/// has passed.
 #[derive(Debug, Default)]
 pub(crate) struct TickPause {
     until: Mutex<Option<TokioInstant>>,
@@ -71,7 +71,7 @@ impl TickPause {
         *self.until.lock() = Some(TokioInstant::now() + duration);
     }
 
-    /// Resumes ticks. Called when the replica becomes leader, because ticks drive its heartbeats.
+    /// Resumes ticks. Called when the replica becomes leader, so that no pause outlasts its term.
     pub(crate) fn end(&self) {
         if self.until.lock().take().is_some() {
             self.resumed.notify_one();

@@ -188,7 +188,7 @@ impl Transport {
         let is_removed = |node| self.directory.membership_status(node) == MembershipStatus::Removed;
         let report = async {
             loop {
-                tokio::time::sleep(WATERMARK_INTERVAL).await;
+                self.env.timer_clock.wait_for_poll(WATERMARK_INTERVAL).await;
                 for peer in self.directory.active_members() {
                     if peer != self.identity.node_id {
                         self.link(peer, PeerChannel::Signal).report_position();

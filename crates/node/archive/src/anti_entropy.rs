@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use acd::archive::ArchivedRange;
 use storage::archive::ChainError;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use types::ids::CellId;
 
 use super::CellArchive;
@@ -83,7 +83,8 @@ impl AntiEntropy {
     /// Verifies the archived conversations and repairs them from peers until the node stops.
     pub(crate) async fn run(mut self) {
         let stop = self.archive.shared.node_archive.stop.clone();
-        while stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some()
+        let clock = self.archive.shared.node_archive.env.timer_clock.clone();
+        while stop.run_until_cancelled(clock.wait_for_poll(CHECK_INTERVAL)).await.is_some()
             && stop.run_until_cancelled(self.round()).await.is_some()
         {}
     }

@@ -20,7 +20,6 @@ use futures::future::join_all;
 use ports::Group;
 use proto_internal::raft::v1::{ArchiveDigestRequest, ArchiveDigestResponse};
 use storage::archive::{ArchiveError, ChainError, Hash16, SealPosition};
-use tokio::time::sleep;
 use types::ids::{CellId, LogIndex, NodeId};
 
 use super::peer_rpc::PEER_CALL_TIMEOUT;
@@ -75,7 +74,8 @@ impl EvictionPoller {
         let stop = self.archive.shared.node_archive.stop.clone();
         // Clear any result left by a previous run of this task that panicked.
         self.archive.shared.safe.send_replace(None);
-        while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some()
+        let clock = self.archive.shared.node_archive.env.timer_clock.clone();
+        while stop.run_until_cancelled(clock.wait_for_poll(POLL_INTERVAL)).await.is_some()
             && stop.run_until_cancelled(self.round()).await.is_some()
         {}
     }

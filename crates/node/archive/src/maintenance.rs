@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use acd::archive::ArchivedRange;
 use storage::archive::{ArchiveNotice, CellRetention, DamagedRegion};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::supervisor::spawn_supervised;
 use super::{CellArchive, NodeArchive};
@@ -62,7 +62,8 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
 
     async fn run(mut self) {
         let stop = self.node_archive.stop.clone();
-        while stop.run_until_cancelled(sleep(NOTICE_INTERVAL)).await.is_some()
+        let clock = self.node_archive.env.timer_clock.clone();
+        while stop.run_until_cancelled(clock.wait_for_poll(NOTICE_INTERVAL)).await.is_some()
             && !stop.is_cancelled()
         {
             self.round().await;

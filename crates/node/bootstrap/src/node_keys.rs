@@ -166,7 +166,7 @@ impl NodeKeys {
     async fn renew(&self, member: &MemberTls) {
         let mut issued_ms = self.env.clock.now_ms();
         loop {
-            tokio::time::sleep(RENEWAL_CHECK_INTERVAL).await;
+            self.env.timer_clock.wait_for_poll(RENEWAL_CHECK_INTERVAL).await;
             let now_ms = self.env.clock.now_ms();
             if now_ms.abs_diff(issued_ms) < RENEWAL_INTERVAL_MS {
                 continue;

@@ -34,7 +34,9 @@ mod reclassify;
 mod record_calls;
 mod remote_staffing;
 mod routing_hook;
+mod service_calls;
 mod session_view;
+mod shared_entries;
 mod site_transfer;
 mod staff_access;
 mod stats_source;
@@ -42,13 +44,14 @@ mod stream_driver;
 mod tickets;
 mod transcript;
 
+use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use actors::CellHandle;
 use engine_requests::record_calls::Attachment;
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
-use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream};
+use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream, Scope};
 use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
 use requests::errors::{internal, outcome_unknown, stream_protocol};
@@ -72,6 +75,7 @@ pub use locator::{CellLocator, SingleCell};
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
+pub use service_calls::ServicesSlot;
 pub use staff_access::{AuditLogSlot, PrivacySlot, actor_name, acts_as_self, is_service};
 pub use stats_source::{LocalStats, StatsSource};
 
@@ -105,11 +109,13 @@ pub struct LeaderHandler {
     peers: Option<PeerCells>,
     positions: Arc<QueuePositions>,
     admissions: Arc<Admissions>,
+    waiting_txns: shared_entries::WaitingTxns,
     hours: Arc<ConfigCache<OpeningHours>>,
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
     privacy: Option<PrivacySlot>,
+    services: Option<ServicesSlot>,
     control_records: Option<bots::ControlRecords>,
     local_replicas: Option<former_cells::LocalReplicas>,
     /// The transaction of the call that is being handled.
@@ -126,10 +132,12 @@ impl LeaderHandler {
             peers: None,
             audit: None,
             privacy: None,
+            services: None,
             control_records: None,
             local_replicas: None,
             positions: Arc::default(),
             admissions: Arc::new(Admissions::new(AnonymousLimits::default())),
+            waiting_txns: Arc::default(),
             hours: Arc::default(),
             classifier: Arc::default(),
             hook: None,
@@ -171,6 +179,32 @@ impl LeaderHandler {
 }
 
 impl LeaderHandler {
+    async fn handle_call(&self, call: &ForwardCall) -> CallResult {
+        let leader = self.for_call(call)?;
+        if call.is_for_service() {
+            return leader.call_service(call).await;
+        }
+        leader.authorize_staff_call(call).await?;
+        match TraceContext::parse_sampled(&call.traceparent) {
+            None => HANDLERS.call(&leader, call).await,
+            Some(trace) => leader.dispatch_traced(call, trace).await,
+        }
+    }
+
+    /// Returns the handler with a call's transaction, its term and its way of reading.
+    fn for_call(&self, call: &ForwardCall) -> Result<Cow<'_, Self>, Refusal> {
+        let mut leader = Cow::Borrowed(self);
+        if !call.attached_txn.is_empty() {
+            leader.to_mut().attachment = Attachment::of(call)?;
+        }
+        if call.is_replica_read {
+            leader.to_mut().handle = self.handle.reading_replica();
+        } else if call.term != 0 {
+            leader.to_mut().handle = self.handle.in_term(call.term);
+        }
+        Ok(leader)
+    }
+
     /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
     async fn dispatch_traced(&self, call: &ForwardCall, trace: TraceContext) -> CallResult {
         let mut span =
@@ -200,21 +234,10 @@ impl LeaderClient for LeaderHandler {
             0 => limits::UNARY_DEADLINE,
             requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
         };
-        let answering = async {
-            self.authorize_staff_call(&call).await?;
-            let with_attachment;
-            let mut leader = self;
-            if !call.attached_txn.is_empty() {
-                with_attachment = Self { attachment: Attachment::of(&call)?, ..self.clone() };
-                leader = &with_attachment;
-            }
-            match TraceContext::parse_sampled(&call.traceparent) {
-                None => HANDLERS.call(leader, &call).await,
-                Some(trace) => leader.dispatch_traced(&call, trace).await,
-            }
-        };
         // An action that times out here may still commit.
-        timeout(deadline, answering).await.unwrap_or_else(|_| Err(outcome_unknown()))
+        let result = timeout(deadline, self.handle_call(&call)).await;
+        Scope::observe(self.cell.0, self.handle.view().with(|_, applied| applied.0));
+        result.unwrap_or_else(|_| Err(outcome_unknown()))
     }
 
     async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {

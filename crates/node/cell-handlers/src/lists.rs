@@ -224,6 +224,7 @@ impl LeaderHandler {
             view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
         }
         let mut page = self.read_local(|state| criteria.list(scan, state, &self.positions));
+        page.conversations.iter().try_for_each(|row| self.check_position(row))?;
         page.conversations.retain(|row| {
             row.state() != ConversationState::WrapUp
                 || validate::conversation(&row.conversation_id)
@@ -274,7 +275,7 @@ impl LeaderHandler {
         self.authorize_staff_read(call, &found).await?;
         let (receipts, names) = (found.routing_decisions.iter(), &|cell| self.cell_name(cell));
         Ok(GetConversationResponse {
-            conversation: Some(self.summary(&found)),
+            conversation: Some(self.current_summary(&found)?),
             routing_decisions: receipts.map(|one| convert::routing_decision(one, names)).collect(),
             applied_index: self.handle.view().with(|_, applied| applied.0),
         })
@@ -295,6 +296,23 @@ impl LeaderHandler {
             let wait_estimate = self.positions.wait(state, found, summary.position);
             ConversationSummary { wait_estimate, ..summary }
         })
+    }
+
+    /// Like [`Self::summary`], for a read that a follower can serve.
+    pub(super) fn current_summary(
+        &self,
+        found: &Conversation,
+    ) -> Result<ConversationSummary, Refusal> {
+        let summary = self.summary(found);
+        self.check_position(&summary).map(|()| summary)
+    }
+
+    /// Refuses a queue position from a follower. Only the leader knows who waits in other cells.
+    fn check_position(&self, summary: &ConversationSummary) -> Result<(), Refusal> {
+        if summary.position > 0 && self.handle.reads_follower() {
+            return Err(requests::errors::not_leader(None));
+        }
+        Ok(())
     }
 
     pub(super) async fn explain_conversation(

@@ -1,13 +1,11 @@
 //! Serves the cell's record store to the services of any node.
 
-use acd::command::Command;
-use acd::reply::CommandResult;
 use engine_requests::action_error;
 use engine_requests::record_calls::{answer_query, requested_txn};
 use proto_api::v1::Refusal;
 use proto_internal::store::v1::{CommitTxnRequest, CommitTxnResponse, QueryRecordsRequest};
 use records::Records;
-use requests::errors::{exhausted, internal};
+use requests::errors::exhausted;
 use requests::methods::Handlers;
 
 use super::LeaderHandler;
@@ -45,9 +43,7 @@ impl LeaderHandler {
             ));
         }
         drop(records);
-        match self.execute(Command::Txn(txn)).await? {
-            CommandResult::Txn(result) => Ok(codec::records::txn_result_to_wire(*result)),
-            _ => Err(internal("a transaction produced an unexpected result type")),
-        }
+        let result = self.commit_shared(txn, request.may_wait).await?;
+        Ok(codec::records::txn_result_to_wire(result))
     }
 }

@@ -39,7 +39,13 @@ impl LeaderHandler {
                 return None;
             }
             let queue = state.queue_for(open)?;
-            let channel = &state.routing_config()?.channel_accounts.get(&open.account)?.channel;
+            let config = state.routing_config()?;
+            // The answer only chooses between two texts.
+            let texts = &config.queues.get(&queue)?.texts;
+            if texts.greeting == texts.no_agents {
+                return None;
+            }
+            let channel = &config.channel_accounts.get(&open.account)?.channel;
             let residency = state.residency_of(&open.account);
             let staffed = state.staffed_from(&queue, residency);
             staffed.is_none().then(|| WorkKind {

@@ -17,7 +17,7 @@ use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
 use records::Key;
-use requests::errors::{message_malformed, not_leader};
+use requests::errors::{audit_buffer_full, message_malformed, not_leader};
 use requests::staff_scope::StaffScope;
 use requests::visibility::{
     AgentVisibility, RequestFacts, is_subject_to_privacy, may_see, sees_everything,
@@ -330,7 +330,11 @@ impl LeaderHandler {
         let Some(slot) = self.audit.as_ref().filter(|_| !is_service(principal)) else {
             return Ok(());
         };
-        let log = slot.wait().await.upgrade();
+        // The log is gone only while the node shuts down.
+        let log = slot.wait().await.upgrade().ok_or_else(|| not_leader(None))?;
+        if !log.has_room() {
+            return Err(audit_buffer_full());
+        }
         let event = AuditEvent {
             group: self.cell.0,
             principal: principal.label(),
@@ -339,8 +343,7 @@ impl LeaderHandler {
             target: conversation.id.to_string(),
             ..AuditEvent::default()
         };
-        // The log is gone only while the node shuts down.
-        log.ok_or_else(|| not_leader(None))?.record(event).await;
+        log.record(event).await;
         Ok(())
     }
 

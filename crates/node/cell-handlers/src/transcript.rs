@@ -65,7 +65,7 @@ impl LeaderHandler {
             .collect();
         let last_note = found.last_note();
         Ok(SupervisorServiceGetTranscriptResponse {
-            conversation: Some(self.summary(&found)),
+            conversation: Some(self.current_summary(&found)?),
             items,
             has_more,
             has_more_notes: notes.last().is_some_and(|note| note.number < last_note),

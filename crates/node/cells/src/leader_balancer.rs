@@ -12,7 +12,6 @@ use forward::Forwarder;
 use futures::future::join_all;
 use ports::{Group as _, TransferLeadershipError};
 use raft::{GroupHandle, RunningGroup};
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
@@ -67,7 +66,7 @@ impl LeaderBalancer {
             tokio::select! {
                 biased;
                 changed = control.changed() => if changed.is_err() { return },
-                () = sleep(POLL_INTERVAL) => {}
+                () = clock.wait_for_poll(POLL_INTERVAL) => {}
             }
         }
     }

@@ -17,6 +17,7 @@ pub mod intake_hook;
 pub mod leader_balancer;
 pub mod members;
 pub mod quorum_probe;
+pub mod reads;
 pub mod record_store;
 mod repair;
 pub mod shard_map;
@@ -110,6 +111,8 @@ pub struct CellHostDeps {
     pub audit: cell_handlers::AuditLogSlot,
     /// The service that leaders ask about private tickets.
     pub privacy: cell_handlers::PrivacySlot,
+    /// Runs the calls to services that name a cell.
+    pub services: cell_handlers::ServicesSlot,
     /// The budgets of anonymous visitors.
     pub anonymous: config::AnonymousConfig,
     /// Canceled when the node shuts down.
@@ -150,6 +153,11 @@ impl CellHost {
     /// Provides the service that knows private tickets. Until then, the reads that need it wait.
     pub fn set_privacy(&self, privacy: &Arc<dyn ports::ConversationPrivacy>) {
         drop(self.shared.deps.privacy.set(Arc::downgrade(privacy)));
+    }
+
+    /// Provides the services. Until then, the calls to them are refused with a retry hint.
+    pub fn set_services(&self, services: &Arc<dyn ports::Dispatcher>) {
+        drop(self.shared.deps.services.set(Arc::downgrade(services)));
     }
 
     /// Provides the audit log. Until then, the staff reads that must be recorded wait.
@@ -383,6 +391,7 @@ impl CellHost {
             archive: archive.clone(),
             control: deps.control.clone(),
             forwarder: deps.forwarder.clone(),
+            timer_clock: deps.env.timer_clock.clone(),
         };
         let members = deps.env.raft.spawn("members", members.run(stop.token().clone()));
         let local = LocalCell {
@@ -431,6 +440,7 @@ impl CellHost {
             .with_routing_hook(hook)
             .with_audit_log(deps.audit.clone())
             .with_privacy(deps.privacy.clone())
+            .with_services(deps.services.clone())
     }
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {

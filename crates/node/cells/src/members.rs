@@ -18,7 +18,7 @@ use futures::future::join_all;
 use ports::Group;
 use proto_internal::raft::v1::NodeStatusResponse;
 use raft::{GroupHandle, Member};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use topology::leadership::next_leader;
@@ -48,6 +48,7 @@ pub(crate) struct MembershipReconciler {
     pub(crate) archive: CellArchive,
     pub(crate) control: ControlStateWatch,
     pub(crate) forwarder: Forwarder,
+    pub(crate) timer_clock: platform::TimerClock,
 }
 
 /// Returns a node's Raft member metadata, or `None` if the ID is not in the control state.
@@ -77,7 +78,7 @@ impl MembershipReconciler {
                 None => false,
             };
             if !done {
-                sleep(POLL_INTERVAL).await;
+                self.timer_clock.wait_for_poll(POLL_INTERVAL).await;
             }
         }
     }

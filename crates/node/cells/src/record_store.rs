@@ -1,28 +1,30 @@
 //! Gives services access to the record store of every Raft group.
 //!
-//! Queries and transactions travel to the group's leader like any other call. The handlers are in
-//! `cell-handlers` and `control-plane`, and the store itself is in `records`.
+//! Transactions travel to the group's leader like any other call, and so do the queries that `reads`
+//! does not allow on the local replica. The handlers are in `cell-handlers` and `control-plane`, and
+//! the store itself is in `records`.
 
 use std::sync::Arc;
 
 use crate::CellHost;
+use crate::reads::ScopedClient;
 use actors::ReplicaView;
 use control_state::{CONTROL_GROUP, ControlStateWatch};
 use parking_lot::Mutex;
-use ports::{Group, LeaderClient, RecordReplica, RecordStore};
-use proto_api::rpc::{Rpc, decode_response};
+use ports::{Group, LeaderClient as _, RecordReplica, RecordStore};
+use proto_api::rpc::decode_response;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use proto_internal::store::v1::CommitTxnRequest;
 use records::{Query, QueryResult, Records, Txn, TxnResult};
-use requests::errors::{internal, outcome_unknown};
+use requests::errors::{internal, outcome_unknown, records_unreadable};
 use tokio::sync::watch;
 use topology::reply::ControlReply;
 use types::ids::CellId;
 
 /// The record stores of the cluster, as one node reaches them.
 pub struct ClusterRecords {
-    leaders: Arc<dyn LeaderClient>,
+    leaders: Arc<ScopedClient>,
     control: Arc<ControlReplica>,
     cells: CellHost,
 }
@@ -30,18 +32,22 @@ pub struct ClusterRecords {
 impl ClusterRecords {
     /// Creates the stores from the node's forwarder and its replicas.
     pub fn new(
-        leaders: Arc<dyn LeaderClient>,
+        leaders: Arc<ScopedClient>,
         group: Arc<dyn Group<ControlReply>>,
         state: ControlStateWatch,
         cells: CellHost,
     ) -> Self {
-        let control = Arc::new(ControlReplica { group, state, inherited: Mutex::default() });
+        let control = ControlReplica::new(group, state);
         Self { leaders, control, cells }
     }
 
-    async fn call<R: Rpc>(&self, group: u32, request: R) -> Result<R::Response, Refusal> {
-        let call = ForwardCall { group, ..ForwardCall::new(&request) };
-        decode_response(self.leaders.call(call).await)
+    async fn query_replica(&self, records: Records, query: Query) -> Result<QueryResult, Refusal> {
+        if matches!(query, Query::Receipt(_) | Query::Changes { .. }) {
+            return Ok(records.query(&query));
+        }
+        let pool = &self.cells.shared.deps.env.disk_reads;
+        let result = ports::read_records(pool, records, move |records| records.query(&query));
+        result.await.map_err(records_unreadable)
     }
 }
 
@@ -60,18 +66,29 @@ impl RecordStore for ClusterRecords {
         query: Query,
         newer_than: Option<u64>,
     ) -> Result<QueryResult, Refusal> {
+        if newer_than.is_none()
+            && let Some(replica) = self.leaders.readable(group).await?
+        {
+            return self.query_replica(replica.read(), query).await;
+        }
         let request = codec::records::query_to_wire(query, newer_than);
-        let response = self.call(group, request).await?;
+        let call = ForwardCall { group, ..ForwardCall::new(&request) };
+        let response = decode_response(self.leaders.ask_leader(call).await)?;
         codec::records::query_result(response).map_err(|error| internal(error.to_string()))
     }
 
-    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
+    async fn commit(&self, group: u32, txn: Txn, may_wait: bool) -> Result<TxnResult, Refusal> {
         if let Err(invalid) = txn.validate() {
             return Ok(Err(invalid));
         }
         let txn = Some(codec::records::txn_to_wire(&txn));
-        let response = self.call(group, CommitTxnRequest { txn }).await?;
+        let call = ForwardCall { group, ..ForwardCall::new(&CommitTxnRequest { txn, may_wait }) };
+        let response = decode_response(self.leaders.call(call).await)?;
         codec::records::txn_result(response).map_err(|_| outcome_unknown())
+    }
+
+    async fn confirm_reads(&self) -> Result<(), Refusal> {
+        self.leaders.confirm_reads().await
     }
 
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
@@ -121,17 +138,25 @@ impl RecordReplica for CellReplica {
         self.0.record_revisions()
     }
 
-    fn is_leader(&self) -> bool {
-        self.0.is_serving()
+    fn leader_term(&self) -> Option<u64> {
+        self.0.serving_term()
     }
 }
 
-struct ControlReplica {
+/// This node's replica of the control group's records.
+pub struct ControlReplica {
     group: Arc<dyn Group<ControlReply>>,
     state: ControlStateWatch,
     /// The last term in which this node was seen to lead, and the end of its log at that moment. No
     /// entry of an earlier term lies beyond it.
     inherited: Mutex<(u64, u64)>,
+}
+
+impl ControlReplica {
+    /// Creates the view of a running replica.
+    pub fn new(group: Arc<dyn Group<ControlReply>>, state: ControlStateWatch) -> Arc<Self> {
+        Arc::new(Self { group, state, inherited: Mutex::default() })
+    }
 }
 
 impl RecordReplica for ControlReplica {
@@ -143,16 +168,16 @@ impl RecordReplica for ControlReplica {
         self.state.record_revisions()
     }
 
-    fn is_leader(&self) -> bool {
+    fn leader_term(&self) -> Option<u64> {
         let leadership = *self.group.leadership().borrow();
         if !leadership.is_self {
-            return false;
+            return None;
         }
         let status = self.group.status();
         let mut inherited = self.inherited.lock();
         if inherited.0 != leadership.term {
             *inherited = (leadership.term, status.last_log);
         }
-        status.applied >= inherited.1
+        (status.applied >= inherited.1).then_some(leadership.term)
     }
 }

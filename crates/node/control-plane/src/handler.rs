@@ -173,7 +173,9 @@ impl LeaderClient for ControlHandler {
             proposer: self.proposer.with_attachment(Attachment::of(&call)?),
             ..self.clone()
         };
-        HANDLERS.call(&handler, &call).await
+        let result = HANDLERS.call(&handler, &call).await;
+        ports::Scope::observe(ports::CONTROL_GROUP, self.proposer.state().records().revision());
+        result
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {

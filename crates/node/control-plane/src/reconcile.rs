@@ -145,7 +145,7 @@ impl Reconciler {
             tokio::select! {
                 biased;
                 changed = state.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(pause) => {}
+                () = self.env.timer_clock.wait_for_poll(pause) => {}
             }
         }
     }

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use platform::mailbox;
-use ports::{CallResult, StreamResponse};
+use ports::{CallResult, Scope, StreamResponse};
+use proto_api::session::Positions;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
     ForwardCall, ForwardDiscard, ForwardRequest, ForwardResponse, ForwardStop,
@@ -21,6 +22,7 @@ use proto_internal::raft::v1::{
 };
 use requests::errors;
 use tokio::sync::{Notify, mpsc, oneshot};
+use tonic::codegen::Bytes;
 
 use super::flow_control::{GrantTracker, SendCredit, WINDOW};
 use super::forwarded::{ClientSide, ForwardedStream};
@@ -35,7 +37,7 @@ const DOWNSTREAM_CAPACITY: usize = WINDOW.messages as usize + 1;
 
 /// The call or stream that is registered under a call ID.
 enum PendingCall {
-    Call(oneshot::Sender<CallResult>),
+    Call(oneshot::Sender<(CallResult, Positions)>),
     Stream(StreamReader),
 }
 
@@ -116,7 +118,9 @@ impl ForwardConn {
         if self.out.send(frame).await.is_err() {
             return Err(CallFailure::NotSent(errors::not_leader(None)));
         }
-        answered.await.map_err(|_| CallFailure::Broken)
+        let (result, seen) = answered.await.map_err(|_| CallFailure::Broken)?;
+        Scope::observe_all(&seen);
+        Ok(result)
     }
 
     /// Opens a stream and waits for its first response. The caller must apply a timeout.
@@ -156,14 +160,15 @@ impl ForwardConn {
     /// Dispatches a received frame to its call or stream.
     pub(super) fn deliver(&self, response: ForwardResponse) {
         use forward_response::Frame;
+        let seen = response.seen.map(Positions::from).unwrap_or_default();
         match response.frame {
             Some(Frame::StreamResponse(down)) => {
                 if let Some(message) = down.response {
                     self.deliver_message(response.call, StreamResponse::Message(Box::new(message)));
                 }
             }
-            Some(Frame::Reply(payload)) => self.complete_call(response.call, Ok(payload)),
-            Some(Frame::Failed(refusal)) => self.fail(response.call, refusal),
+            Some(Frame::Reply(payload)) => self.complete_call(response.call, payload, seen),
+            Some(Frame::Failed(refusal)) => self.fail(response.call, refusal, seen),
             Some(Frame::WindowUpdate(grant)) => {
                 if let Some(PendingCall::Stream(reader)) = self.table.lock().get(&response.call) {
                     reader.up_credit.grant(grant.messages);
@@ -173,10 +178,10 @@ impl ForwardConn {
         }
     }
 
-    fn complete_call(&self, call: u64, answer: CallResult) {
+    fn complete_call(&self, call: u64, payload: Bytes, seen: Positions) {
         if let Some(PendingCall::Call(waiting)) = self.table.lock().remove(&call) {
             // The caller may have stopped waiting.
-            let _ = waiting.send(answer);
+            let _ = waiting.send((Ok(payload), seen));
         }
     }
 
@@ -227,9 +232,9 @@ impl ForwardConn {
         self.events.send_loop(&self.out, frames).await;
     }
 
-    fn fail(&self, call: u64, refusal: Refusal) {
+    fn fail(&self, call: u64, refusal: Refusal, seen: Positions) {
         match self.table.lock().remove(&call) {
-            Some(PendingCall::Call(waiting)) => drop(waiting.send(Err(refusal))),
+            Some(PendingCall::Call(waiting)) => drop(waiting.send((Err(refusal), seen))),
             Some(PendingCall::Stream(mut reader)) => match reader.opened.take() {
                 Some(opened) => drop(opened.send(Err(refusal))),
                 // An empty refusal is a normal end of stream. For an error, the queue has a

@@ -17,7 +17,7 @@ use control_state::ControlStateWatch;
 use futures::future::join_all;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use proto_internal::raft::v1::{DiscoverRequest, DiscoverResponse};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use topology::ControlState;
 use topology::reply::ADDRESS_BYTES_MAX;
 use types::ids::NodeId;
@@ -69,7 +69,7 @@ impl Discovery {
     async fn search_when_needed(&self) {
         let (mut backoff, mut due) = (CHECK_INTERVAL, Instant::now());
         loop {
-            sleep(CHECK_INTERVAL).await;
+            self.forwarder.shared.env.timer_clock.wait_for_poll(CHECK_INTERVAL).await;
             let callers = std::mem::take(&mut *self.forwarder.shared.unknown_callers.lock());
             let is_settled = self.is_settled(&self.control.latest());
             if is_settled {

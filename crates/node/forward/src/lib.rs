@@ -393,6 +393,10 @@ impl Forwarder {
 impl LeaderClient for Forwarder {
     async fn call(&self, call: ForwardCall) -> CallResult {
         let deadline = Instant::now() + call_timeout(&call);
+        // No other node, and no later term, may execute these.
+        if call.term != 0 || call.is_replica_read {
+            return self.try_call(Route::Local, &call, deadline).await;
+        }
         let mut retry = RetryState::until(deadline);
         loop {
             self.shared.routes.check_not_abandoned(call.group)?;

@@ -16,7 +16,7 @@ use proto_internal::raft::v1::{
 };
 use raft::{Directory, root_cause};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -220,7 +220,7 @@ impl LinkTask {
                 }
             }
             () = conn.send_events() => {}
-            () = send_heartbeats(&conn.out) => {}
+            () = send_heartbeats(&conn.out, &self.env.timer_clock) => {}
         }
         self.state_tx.send_replace(None);
         conn.fail_all();
@@ -241,9 +241,12 @@ async fn receive(
 ///
 /// A peer sends a keepalive ping when it receives no data. If it is sending a large frame over a
 /// slow link, the ping waits behind that frame, and this node would seem silent.
-pub(super) async fn send_heartbeats<Frame: Default>(out: &mpsc::Sender<Frame>) {
+pub(super) async fn send_heartbeats<Frame: Default>(
+    out: &mpsc::Sender<Frame>,
+    clock: &platform::TimerClock,
+) {
     loop {
-        sleep(HEARTBEAT_INTERVAL).await;
+        clock.wait_for_poll(HEARTBEAT_INTERVAL).await;
         if out.send(Frame::default()).await.is_err() {
             return;
         }

@@ -202,7 +202,7 @@ impl ForwardHandler {
             to_node: 0,
             window: Some(WINDOW),
         };
-        ForwardResponse { call: 0, frame: Some(forward_response::Frame::Hello(hello)) }
+        ForwardResponse { call: 0, frame: Some(forward_response::Frame::Hello(hello)), seen: None }
     }
 }
 
@@ -231,6 +231,7 @@ impl ForwardService for ForwardHandler {
         let (control, edge) = (self.control.clone(), edge.node);
         let executor = self.forwarder.shared.env.edge.clone();
         let stop = self.forwarder.shared.stop.clone();
+        let clock = self.forwarder.shared.env.timer_clock.clone();
         executor
             .spawn("forward session", async move {
                 tokio::select! {
@@ -239,7 +240,7 @@ impl ForwardService for ForwardHandler {
                     () = removed(control, edge) => {}
                     () = session.receive_frames(incoming) => {}
                     () = session.send_grants() => {}
-                    () = send_heartbeats(&out) => {}
+                    () = send_heartbeats(&out, &clock) => {}
                 }
                 session.end();
             })

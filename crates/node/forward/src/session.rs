@@ -18,7 +18,7 @@ use futures::future::Either;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use platform::{Executor, mailbox};
-use ports::{ClientStream, OpenedStream, ResponseStream, StreamRequest, StreamResponse};
+use ports::{ClientStream, OpenedStream, ResponseStream, Scope, StreamRequest, StreamResponse};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
     ForwardCall, ForwardRequest, ForwardResponse, ForwardStreamRequest, ForwardStreamResponse,
@@ -238,12 +238,14 @@ impl ForwardSession {
         };
         let (handler, out, edge) = (self.handler.clone(), self.out.clone(), self.edge);
         let answering = async move {
-            let frame = match handler.handle_call(edge, unary).await {
+            let scope = Scope::request("forwarded", unary.session.clone().map(Into::into));
+            let frame = match scope.run(handler.handle_call(edge, unary)).await {
                 Ok(response) => forward_response::Frame::Reply(response),
                 Err(refusal) => forward_response::Frame::Failed(refusal),
             };
+            let seen = Some(scope.seen().into());
             // If the edge has disconnected, it retries elsewhere.
-            let _ = out.send(response(call, frame)).await;
+            let _ = out.send(ForwardResponse { seen, ..response(call, frame) }).await;
             drop(permit);
         };
         self.spawn("forwarded call", answering);
@@ -494,7 +496,7 @@ impl StreamResponder {
 }
 
 fn response(call: u64, frame: forward_response::Frame) -> ForwardResponse {
-    ForwardResponse { call, frame: Some(frame) }
+    ForwardResponse { call, frame: Some(frame), seen: None }
 }
 
 /// Builds a frame that grants credit for `messages` messages.

@@ -218,6 +218,13 @@ pub fn not_leader(leader: Option<u64>) -> Refusal {
     refused.retry(limits::RETRY_LEADER_MS)
 }
 
+/// Returns `RESOURCE_EXHAUSTED` for a read that must be audited while the node's buffer is full.
+pub fn audit_buffer_full() -> Refusal {
+    let message = "the audit log cannot record this read; retry when `antiphon status` shows that \
+                   the cells accept writes";
+    refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
+}
+
 /// Returns `QUORUM_LOST`, with a retry hint. The request was not applied.
 pub fn quorum_lost() -> Refusal {
     refusal(ErrorReason::QuorumLost, "a quorum of replicas is unreachable, so the request was not applied; retry after a short delay").retry(limits::RETRY_QUORUM_MS)

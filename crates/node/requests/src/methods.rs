@@ -71,12 +71,16 @@ pub type ErasedRoute = Arc<dyn Fn(&ForwardCall) -> Result<(Target, Bytes), Refus
 /// A [`Handler`] that calls [`decode`] and [`respond`] itself, and so needs no second future.
 pub type EncodedHandler<C> = for<'a> fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult>;
 
+/// Returns the cell whose data a service's call concerns, or `None` if it names none.
+pub type CellOf<C> = fn(&C, &ForwardCall) -> Option<u32>;
+
 type ErasedHandler<C> =
     Box<dyn for<'a> Fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult> + Send + Sync>;
 
 struct Entry<C> {
     read_only: bool,
     route: Option<ErasedRoute>,
+    cell_of: Option<CellOf<C>>,
     handler: ErasedHandler<C>,
 }
 
@@ -117,6 +121,13 @@ impl<C: Send + Sync + 'static> Handlers<C> {
         self.insert(path, read_only, None, Box::new(handler));
     }
 
+    /// Makes a service's method, which is already declared, run on the leader of a cell.
+    pub fn set_cell(&mut self, path: &'static str, cell_of: CellOf<C>) {
+        if let Some(entry) = self.0.get_mut(path) {
+            entry.cell_of = Some(cell_of);
+        }
+    }
+
     fn insert(
         &mut self,
         path: &'static str,
@@ -124,7 +135,7 @@ impl<C: Send + Sync + 'static> Handlers<C> {
         route: Option<ErasedRoute>,
         handler: ErasedHandler<C>,
     ) {
-        let previous = self.0.insert(path, Entry { read_only, route, handler });
+        let previous = self.0.insert(path, Entry { read_only, route, cell_of: None, handler });
         assert!(previous.is_none(), "{path} is declared twice");
     }
 
@@ -189,18 +200,28 @@ pub fn decode<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
 pub trait BoundHandlers: Send + Sync {
     /// Runs the handler of a call.
     fn call<'a>(&'a self, call: &'a ForwardCall) -> BoxFuture<'a, CallResult>;
+
+    /// Returns the cell whose leader should run the handler, if there is one.
+    fn cell_of(&self, call: &ForwardCall) -> Option<u32>;
 }
 
 impl<C: Send + Sync + 'static> BoundHandlers for (Handlers<C>, C) {
     fn call<'a>(&'a self, call: &'a ForwardCall) -> BoxFuture<'a, CallResult> {
         self.0.call(&self.1, call)
     }
+
+    fn cell_of(&self, call: &ForwardCall) -> Option<u32> {
+        let (handlers, context) = self;
+        let cell_of = handlers.0.get(call.method.as_str())?.cell_of?;
+        cell_of(context, call)
+    }
 }
 
 /// How the edge executes a method.
 #[derive(Clone)]
 pub enum Dispatch {
-    /// The handler runs on the edge. It may call other nodes, for example to merge all cells' data.
+    /// The handler runs on the edge, unless the call [names a cell](BoundHandlers::cell_of). It may
+    /// call other nodes, for example to merge all cells' data.
     Local(Arc<dyn BoundHandlers>),
     /// The edge forwards the encoded request to the route's target.
     Forward(ErasedRoute),

@@ -230,7 +230,7 @@ impl StatusAggregator {
             } else {
                 STARTUP_PROBE_INTERVAL
             };
-            tokio::time::sleep(interval).await;
+            self.node_status.env.timer_clock.wait_for_poll(interval).await;
             if clock.needs_comparison() || Instant::now() >= deadline {
                 return;
             }

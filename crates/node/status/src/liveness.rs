@@ -19,7 +19,7 @@ impl ReadinessMonitor {
         let reason = loop {
             match self.permanent_failure() {
                 Some(reason) => break reason,
-                None => tokio::time::sleep(POLL_INTERVAL).await,
+                None => self.timer_clock.wait_for_poll(POLL_INTERVAL).await,
             }
         };
         let at_node = &self.identity.node_name;

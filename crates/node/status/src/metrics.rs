@@ -235,6 +235,7 @@ pub fn table() -> Vec<MetricDesc> {
         raft::metrics::FOLLOWER_LAG,
         raft::metrics::APPEND_SECONDS,
         raft::metrics::ELECTIONS,
+        raft::metrics::QUORUM_READS,
         raft::metrics::TRANSFER_SENT_BYTES,
         raft::metrics::TRANSFER_RECEIVED_BYTES,
         raft::metrics::TRANSFER_FAILURES,
@@ -424,6 +425,7 @@ impl MetricsCollector {
             append.histogram(&[&group.name], &group.append);
         }
         each(page, &raft::metrics::ELECTIONS, |group| Some(group.elections));
+        each(page, &raft::metrics::QUORUM_READS, |group| Some(group.quorum_reads));
         each(page, &raft::metrics::TRANSFER_SENT_BYTES, |group| Some(group.transfer_sent_bytes));
         each(page, &raft::metrics::TRANSFER_RECEIVED_BYTES, |group| {
             Some(group.transfer_received_bytes)
@@ -571,6 +573,7 @@ struct ReplicaMetrics {
     halted: bool,
     append: Histogram,
     elections: u64,
+    quorum_reads: u64,
     transfer_sent_bytes: u64,
     transfer_received_bytes: u64,
     transfer_failures: u64,
@@ -586,6 +589,7 @@ impl ReplicaMetrics {
             halted: group.halted().borrow().is_some(),
             append: group.replica_metrics().append.clone(),
             elections: group.replica_metrics().elections.get(),
+            quorum_reads: group.replica_metrics().quorum_reads.get(),
             transfer_sent_bytes: group.replica_metrics().transfer_sent_bytes.get(),
             transfer_received_bytes: group.replica_metrics().transfer_received_bytes.get(),
             transfer_failures: group.replica_metrics().transfer_failures.get(),

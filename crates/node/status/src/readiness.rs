@@ -105,6 +105,8 @@ pub struct ReadinessMonitor {
     pub control_sync: ControlSync,
     /// Reports how far the peers' control replicas have advanced.
     pub observations: PeerObservations,
+    /// Schedules the checks.
+    pub timer_clock: platform::TimerClock,
 }
 
 impl ReadinessMonitor {
@@ -152,7 +154,7 @@ impl ReadinessMonitor {
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 self.warn(&check);
             }
-            sleep(POLL_INTERVAL).await;
+            self.timer_clock.wait_for_poll(POLL_INTERVAL).await;
         }
         self.readiness_state.problems.send_replace(vec![SHUTTING_DOWN.to_owned()]);
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use platform::Throttle;
-use tokio::time::{Instant, sleep_until};
+use platform::{Throttle, TimerClock};
+use tokio::time::sleep_until;
 
 /// The interval of the timer. A stall is measured as up to this much shorter than it was.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,10 +23,10 @@ pub struct Stalls(Arc<Mutex<(u64, Duration)>>);
 
 impl Stalls {
     /// Counts and logs the stalls of the executor that runs this future. Never returns.
-    pub async fn watch(self) {
+    pub async fn watch(self, clock: TimerClock) {
         let log = Throttle::default();
         loop {
-            let due = Instant::now() + CHECK_INTERVAL;
+            let due = clock.next_poll(CHECK_INTERVAL);
             sleep_until(due).await;
             let delay = due.elapsed();
             if delay < STALL_MIN {
@@ -65,7 +65,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            () = stalls.clone().watch() => {}
+            () = stalls.clone().watch(TimerClock::default()) => {}
             () = pause_once => {}
         }
         assert_eq!(stalls.totals(), (1, Duration::from_millis(400)));

@@ -12,12 +12,15 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use prost::bytes::Bytes;
+use proto_api::session::{SESSION_HEADER, SessionToken};
 use proto_api::v1::ErrorReason;
 use tokio::time::{Instant, sleep};
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -48,6 +51,8 @@ pub(crate) struct ClientCore {
     authorization: Option<MetadataValue<Ascii>>,
     /// The endpoint that each call tries first, if there is a preference.
     preferred_endpoint: Option<String>,
+    /// The merged session tokens of all responses, if [`Options::local_reads`] is set.
+    session: Arc<Mutex<Option<SessionToken>>>,
 }
 
 /// The metadata key under which a `SPOOLED` error names the endpoint that returned it.
@@ -129,6 +134,7 @@ impl ClientCore {
             trace: None,
             authorization: None,
             preferred_endpoint: None,
+            session: Arc::default(),
         })
     }
 
@@ -202,7 +208,13 @@ impl ClientCore {
         let mut start_attempt = move |lease: ConnectionLease, time_limit: Duration| {
             let mut outgoing = self.request(request.clone());
             outgoing.set_timeout(time_limit);
-            let answer = send(lease.channel.clone(), path, outgoing);
+            let token = self.session.lock().as_ref().map(SessionToken::to_string);
+            if let Some(token) = token.and_then(|token| token.parse().ok()) {
+                outgoing.metadata_mut().insert(SESSION_HEADER, token);
+            }
+            let answer = send(lease.channel.clone(), path, outgoing).inspect(|answer| {
+                self.remember(answer.as_ref().map_or_else(Status::metadata, Response::metadata));
+            });
             CallAttempt::new(lease, time_limit, answer)
         };
         loop {
@@ -222,6 +234,14 @@ impl ClientCore {
                 return Err(retry_state.exhausted_error());
             }
             sleep(delay).await;
+        }
+    }
+
+    /// Adds a response's session token to those that later calls send.
+    fn remember(&self, response: &MetadataMap) {
+        let header = response.get(SESSION_HEADER).filter(|_| self.options.local_reads);
+        if let Some(token) = header.and_then(|header| header.to_str().ok()?.parse().ok()) {
+            self.session.lock().get_or_insert_default().merge(token);
         }
     }
 

@@ -64,6 +64,11 @@ pub struct Options {
     pub connections_per_endpoint: usize,
     /// Whether to also use endpoints that the cluster advertises.
     pub learn_endpoints: bool,
+    /// Whether reads of tickets, customers and other records may use the replica of the node that
+    /// they reach, which saves the round trips between sites. They still see this client's own
+    /// writes, but can miss another's latest. Off by default, so that a program that reacts to a
+    /// webhook reads the change that caused it.
+    pub local_reads: bool,
     /// The CA certificates to trust for `https://` endpoints, in PEM format. If `None`, the
     /// system's CA certificates are used.
     pub ca_pem: Option<Vec<u8>>,
@@ -82,6 +87,7 @@ impl Default for Options {
             streams_per_connection: STREAMS_PER_CONNECTION,
             connections_per_endpoint: CONNECTIONS_PER_ENDPOINT,
             learn_endpoints: true,
+            local_reads: false,
             ca_pem: None,
         }
     }

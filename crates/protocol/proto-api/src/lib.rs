@@ -13,6 +13,7 @@ extern crate self as proto_api;
 pub mod field_limit;
 mod principal;
 pub mod rpc;
+pub mod session;
 
 // The generated messages for hooks refer to those of the API as `api::v1`.
 use crate as api;

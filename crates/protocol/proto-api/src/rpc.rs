@@ -35,6 +35,8 @@ pub struct RpcInfo {
     pub scope: &'static str,
     /// How calls are recorded in the audit log.
     pub audit: AuditMode,
+    /// True for a read that never uses a replica.
+    pub linearizable: bool,
 }
 
 impl RpcInfo {

@@ -184,8 +184,13 @@ fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
     let roles = roles.collect::<Option<Vec<_>>>()?.join(", ");
     let scope = field(option, "scope")?.as_str()?.to_owned();
     let audit = variant("AuditMode", &field(option, "audit")?)?;
-    (public || !roles.is_empty())
-        .then(|| format!("public: {public}, roles: &[{roles}], scope: {scope:?}, audit: {audit}"))
+    let linearizable = field(option, "linearizable")?.as_bool()?;
+    (public || !roles.is_empty()).then(|| {
+        format!(
+            "public: {public}, roles: &[{roles}], scope: {scope:?}, audit: {audit}, \
+             linearizable: {linearizable}"
+        )
+    })
 }
 
 fn field(message: &DynamicMessage, name: &str) -> Option<Value> {

@@ -8,6 +8,8 @@
 
 mod methods;
 
+pub use methods::is_service_method;
+
 /// Messages exchanged between nodes.
 pub mod raft {
     /// Version 1 of the peer protocol.

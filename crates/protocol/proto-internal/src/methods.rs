@@ -4,6 +4,7 @@
 //! means the cell in the call's `group`, and "the receiver" means the node that serves the call.
 
 use proto_api::rpc::{Rpc, encode};
+use proto_api::session::Positions;
 use proto_api::v1 as api;
 
 use crate::raft::v1::*;
@@ -45,9 +46,31 @@ impl ForwardCall {
         }
     }
 
+    /// Returns true if the method belongs to a service, and not to the engine.
+    pub fn is_for_service(&self) -> bool {
+        is_service_method(&self.method)
+    }
+
     /// Returns true if the call is for the receiver's archive of the cell.
     pub fn is_for_archive(&self) -> bool {
         self.method.starts_with("/antiphon.raft.v1.Archive/")
+    }
+}
+
+/// Returns true if the method with this path belongs to a service, and not to the engine.
+pub fn is_service_method(path: &str) -> bool {
+    !path.starts_with("/antiphon.api.v1.") && !path.starts_with("/antiphon.raft.v1.")
+}
+
+impl From<Positions> for GroupPositions {
+    fn from(positions: Positions) -> Self {
+        Self { by_group: positions.0 }
+    }
+}
+
+impl From<GroupPositions> for Positions {
+    fn from(positions: GroupPositions) -> Self {
+        Self(positions.by_group)
     }
 }
 

@@ -292,6 +292,9 @@ impl CellHandle {
     /// Waits for a linearizable read barrier, so that the archive query covers all recently evicted
     /// conversations.
     async fn archive_read_barrier(&self) -> Result<(), ports::ArchiveError> {
+        if self.reads_replica {
+            return Ok(());
+        }
         let current = self.core.group.linearize().await;
         current.map_err(|error| ports::ArchiveError::Unreachable { reason: error.to_string() })?;
         Ok(())

@@ -158,6 +158,10 @@ pub struct CellHandle {
     txn: Option<Arc<Txn>>,
     /// The condition of [`Self::unless_unread_after`], if any.
     read_sequence: Option<Sequence>,
+    /// The condition of [`Self::in_term`], if any.
+    term: Option<u64>,
+    /// See [`Self::reading_replica`].
+    pub(crate) reads_replica: bool,
 }
 
 /// Starts the leader tasks of a cell that has no control group. Its state machine version and its
@@ -199,7 +203,14 @@ pub fn start_cell(
         stop: deps.stop,
     };
     let task = core.env.raft.spawn("leader", leader::run(leader_deps));
-    let handle = CellHandle { core, trace: None, txn: None, read_sequence: None };
+    let handle = CellHandle {
+        core,
+        trace: None,
+        txn: None,
+        read_sequence: None,
+        term: None,
+        reads_replica: false,
+    };
     (handle, task)
 }
 
@@ -207,12 +218,26 @@ impl CellHandle {
     /// Returns a handle whose actions belong to `trace`.
     #[must_use]
     pub fn with_trace(&self, trace: TraceContext) -> Self {
-        Self {
-            core: self.core.clone(),
-            trace: Some(Box::new(trace)),
-            txn: self.txn.clone(),
-            read_sequence: self.read_sequence,
-        }
+        Self { trace: Some(Box::new(trace)), ..self.clone() }
+    }
+
+    /// Returns a handle whose actions and reads fail with [`CellActionError::NotLeader`] in any
+    /// other term.
+    #[must_use]
+    pub fn in_term(&self, term: u64) -> Self {
+        Self { term: Some(term), ..self.clone() }
+    }
+
+    /// Returns a handle whose reads take no barrier, and also work on a follower. The caller must
+    /// know that the replica is recent enough.
+    #[must_use]
+    pub fn reading_replica(&self) -> Self {
+        Self { reads_replica: true, ..self.clone() }
+    }
+
+    /// Returns true if this handle reads a replica that is not the leader's.
+    pub fn reads_follower(&self) -> bool {
+        self.reads_replica && !self.is_serving()
     }
 
     /// Returns a handle whose actions on a conversation fail with [`CellActionError::Overtaken`] if
@@ -255,8 +280,15 @@ impl CellHandle {
         self.core.view.is_serving()
     }
 
-    fn serving_term(&self) -> Result<u64, CellActionError> {
+    /// Returns the term in which this node serves the cell.
+    ///
+    /// # Errors
+    /// Returns `NotLeader` or `QuorumLost` if it does not.
+    pub fn serving_term(&self) -> Result<u64, CellActionError> {
         match self.core.view.shared.dispatcher.serving() {
+            ServingState::Active { term, .. } if self.term.is_some_and(|own| own != term) => {
+                Err(CellActionError::NotLeader { leader: None })
+            }
             ServingState::Active { term, .. } => Ok(term),
             ServingState::Inactive { .. } | ServingState::QuorumLost { .. }
                 if mutant!(ForwardUnfenced) =>
@@ -361,6 +393,8 @@ impl CellHandle {
         let mut command = Box::new(command);
         for _ in 0..ENQUEUE_ATTEMPTS_MAX {
             let actor = self.actor(conversation, term).await?;
+            // The actor may be that of a later term.
+            self.serving_term()?;
             match self.enqueue(&actor, command) {
                 Ok(answer) => return CellActionFuture(ActionState::Enqueued(answer)).await,
                 Err(EnqueueError::Failed(error)) => return Err(error),
@@ -476,7 +510,8 @@ impl CellHandle {
         exists.then(|| dispatcher.get_or_start_actor(id, || activate(&self.core, id, term)))
     }
 
-    /// Performs a linearizable read of the state. Only the leader can serve it.
+    /// Reads the state. Unless the handle is [`Self::reading_replica`], the read is linearizable,
+    /// and only the leader can serve it.
     ///
     /// # Errors
     /// See [`CellActionError`]; never `OutcomeUnknown`.
@@ -484,9 +519,12 @@ impl CellHandle {
         &self,
         read: impl FnOnce(&Cell) -> T + Send,
     ) -> Result<T, CellActionError> {
-        if !mutant!(ReadAtFollower) {
+        if !self.reads_replica && !mutant!(ReadAtFollower) {
             self.serving_term()?;
             self.core.group.linearize().await?;
+            if self.term.is_some() {
+                self.serving_term()?;
+            }
         }
         Ok(self.core.view.with(|cell, _| read(cell)))
     }

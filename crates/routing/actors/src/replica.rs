@@ -157,7 +157,15 @@ impl ReplicaView {
 
     /// Returns true if this node is the cell's leader and has applied the first entry of its term.
     pub fn is_serving(&self) -> bool {
-        matches!(self.shared.dispatcher.serving(), ServingState::Active { .. })
+        self.serving_term().is_some()
+    }
+
+    /// Returns the term in which this node [serves](Self::is_serving) the cell.
+    pub fn serving_term(&self) -> Option<u64> {
+        match self.shared.dispatcher.serving() {
+            ServingState::Active { term, .. } => Some(term),
+            ServingState::Inactive { .. } | ServingState::QuorumLost { .. } => None,
+        }
     }
 
     /// Subscribes to changes of the applied index.

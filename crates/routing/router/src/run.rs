@@ -24,7 +24,7 @@ use proto_internal::raft::v1::{
     AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, QueueReportsRequest,
 };
 use records::Records;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
@@ -141,12 +141,16 @@ impl RouterTask {
             let now_ms = self.now_ms();
             let sleep_ms = self.router.next_poll_ms(now_ms) - now_ms;
             let round_at = now + Duration::from_millis(sleep_ms.max(POLL_INTERVAL_MS));
+            let round = Duration::from_millis(crate::step::ROUND_MS);
+            let round_at = round_at.min(self.deps.env.timer_clock.next_poll(round));
             let pause = pacer.pause_after(began.elapsed());
             tokio::select! {
                 biased;
                 () = self.deps.stop.cancelled() => return,
                 Some((action, outcome)) = self.in_flight.next() => self.complete(action, outcome),
                 changed = async {
+                    // An idle cell needs no timer. The clone leaves the change unseen until the poll.
+                    applied.clone().changed().await?;
                     sleep_until(poll_at).await;
                     applied.changed().await
                 } => if changed.is_err() { return },
@@ -234,7 +238,7 @@ impl RouterDeps {
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
-                () = sleep(ABANDONED_CELL_INTERVAL) => {}
+                () = self.env.timer_clock.wait_for_poll(ABANDONED_CELL_INTERVAL) => {}
             }
             for abandoned in self.directory.abandoned_cells() {
                 let view = self.handle.view();

@@ -3,20 +3,12 @@
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
-use ports::CallResult;
+use ports::{CallResult, Dispatcher};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ConversationSummary, GetConversationRequest, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, not_leader};
 use tokio::sync::SetOnce;
-
-/// Executes calls to the node's method table.
-#[async_trait::async_trait]
-pub trait Dispatcher: Send + Sync {
-    /// Runs the call's handler, or forwards the call to its target. This skips the RPC's role check
-    /// and the rate limits. The handler's object checks still apply.
-    async fn dispatch(&self, call: ForwardCall) -> CallResult;
-}
 
 /// A client for the node's own API. Cheap to clone.
 ///

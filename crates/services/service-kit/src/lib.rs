@@ -2,9 +2,9 @@
 //! workers and timers.
 //!
 //! A service declares its data as [`Entity`] and [`Settings`] types, reads and writes them through
-//! [`Store`], and adds its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. Handlers run on
-//! the node that receives the call, and the store forwards each read and transaction to the group's
-//! leader. Workers and timers run on the leader. [`testing`] provides the same interfaces in memory.
+//! [`Store`], and adds its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. A handler runs on
+//! the node that receives the call, or on the leader of the cell that it [declares](declare_handlers).
+//! Workers and timers run on the leader. [`testing`] provides the same interfaces in memory.
 //!
 //! `docs/contributing/add-a-service.md` has a complete example.
 
@@ -16,6 +16,7 @@ pub mod block_list;
 mod breaker;
 #[cfg(test)]
 mod breaker_test;
+mod cell_calls;
 mod cells;
 #[cfg(test)]
 mod cells_test;
@@ -92,8 +93,9 @@ use requests::errors::{field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use api::{ApiClient, Dispatcher};
+pub use api::ApiClient;
 pub use breaker::CircuitBreaker;
+pub use cell_calls::CellDispatcher;
 pub use cells::{Answers, CELL_WAIT, CELL_WAIT_MS, ask_groups, ask_groups_within};
 pub use company::Company;
 pub use conflict::{WRITE_ATTEMPTS_MAX, contended};
@@ -118,9 +120,9 @@ pub use links::{
     MessageRelation, Models, NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData,
     Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, ReplySources,
     RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search, SearchDocument,
-    SearchHit, SearchQuery, SearchSource, SenderRisk, SpokenSegment, StatusPeriod, StoredFile,
-    StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask,
-    Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
+    SearchHit, SearchQuery, SearchSource, SenderRisk, SmallFile, SpokenSegment, StatusPeriod,
+    StoredFile, StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound,
+    TrainingTask, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};
@@ -128,7 +130,7 @@ pub use opening_hours::BusinessTime;
 pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
-pub use ports::{ConversationPrivacy, ProblemSource, Quota};
+pub use ports::{ConversationPrivacy, Dispatcher, ProblemSource, Quota};
 pub use private_hosts::{address_refusal, authorize_private_host};
 pub use purge::{LocalCopies, Purges};
 pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan, TOPIC_FACT};
@@ -241,6 +243,11 @@ pub fn group_name(group: u32) -> String {
 pub fn locate_conversation(conversation_id: &str) -> Result<(u32, String), Refusal> {
     let id = requests::validate::conversation(conversation_id)?;
     Ok((id.cell.0, id.to_string()))
+}
+
+/// Returns a conversation's cell, or `None` if the ID is malformed.
+pub fn conversation_cell(conversation_id: &str) -> Option<u32> {
+    locate_conversation(conversation_id).ok().map(|(cell, _)| cell)
 }
 
 /// Returns true if a conversation in this state is over for its customer.

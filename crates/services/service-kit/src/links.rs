@@ -303,6 +303,25 @@ pub trait Files: Send + Sync {
         bytes: Bytes,
     ) -> Result<Attachment, Refusal>;
 
+    /// Describes a mail's original or its HTML if it is small enough to be a record. Nothing is stored
+    /// until [`Self::add_small`]. By default, no file is.
+    fn small_mail(&self, _name: &str, _bytes: &Bytes) -> Option<SmallFile> {
+        None
+    }
+
+    /// Makes a transaction of `cell` store a small file, and keep it for a ticket unless `ticket_id`
+    /// is empty. If the file belongs in another cell, it is stored at once.
+    async fn add_small(
+        &self,
+        _writes: &mut crate::Transaction,
+        _cell: u32,
+        _owner: &Address,
+        _file: &SmallFile,
+        _ticket_id: &str,
+    ) -> Result<(), Refusal> {
+        Err(requests::errors::internal("this store has no small files"))
+    }
+
     /// Like [`Self::put_mail`], for the WAV file of a call's recording or of a voicemail.
     async fn put_recording(
         &self,
@@ -321,6 +340,15 @@ pub trait Files: Send + Sync {
 
     /// Returns a signed absolute URL of a file, which works for `ttl_ms`.
     fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal>;
+}
+
+/// A file that can commit together with the change that uses it.
+#[derive(Debug, Clone)]
+pub struct SmallFile {
+    /// Its description, with the ID that it will have.
+    pub attachment: Attachment,
+    /// Its content.
+    pub bytes: Bytes,
 }
 
 /// The kinds of files that belong to no customer. Each has its own IDs and its own quota.
@@ -342,6 +370,19 @@ pub trait KeptFiles: Send + Sync {
     /// Returns `NOT_FOUND` if the owner has no such file.
     async fn keep(&self, owner: &Address, id: &str, ticket_id: &str)
     -> Result<Attachment, Refusal>;
+
+    /// Makes a transaction of `cell` keep files as [`Self::keep`] does. Returns the IDs for which it
+    /// cannot, because they are elsewhere or the transaction is too large.
+    async fn keep_with(
+        &self,
+        _writes: &mut crate::Transaction,
+        _cell: u32,
+        _owner: &Address,
+        ids: Vec<String>,
+        _ticket_id: &str,
+    ) -> Result<Vec<String>, Refusal> {
+        Ok(ids)
+    }
 
     /// Ends a ticket's hold on an owner's file, and deletes the file unless another ticket keeps
     /// it. This is idempotent.

@@ -45,16 +45,21 @@ macro_rules! include_messages {
 /// Each arm maps a request type to an expression that returns `Result<Response, Refusal>` and may
 /// await. The first line names the references to the service, the request and the call.
 ///
+/// `where cell =` sends the whole call to a cell's leader, which runs it within
+/// [`Store::as_leader`](crate::Store::as_leader). Its value is an `Option<u32>`. A read-only call goes
+/// there only if the edge's replica cannot serve it.
+///
 /// ```text
 /// service_kit::declare_handlers!(|desk: &Desk, request, call| {
 ///     v1::GetDeskSettingsRequest => get(desk).await,
-///     v1::SetDeskSettingsRequest => set(desk, request, call).await,
+///     v1::SetDispositionRequest where cell = cell_of(&request.conversation_id)
+///         => set(desk, request, call).await,
 /// });
 /// ```
 #[macro_export]
 macro_rules! declare_handlers {
     (|$service:ident: &$state:ty, $request:ident, $call:ident| {
-        $($rpc:ty => $handler:expr,)+
+        $($rpc:ty $(where cell = $cell:expr)? => $handler:expr,)+
     }) => {
         #[allow(unused_variables, reason = "each handler takes only what it needs")]
         pub(crate) fn declare(handlers: &mut $crate::methods::Handlers<$state>) {
@@ -65,7 +70,11 @@ macro_rules! declare_handlers {
                     let $request = &$crate::methods::decode::<$rpc>($call)?;
                     $crate::methods::respond::<$rpc>($handler)
                 }),
-            );)+
+            );
+            $(handlers.set_cell(<$rpc as $crate::Rpc>::PATH, |$service, $call| {
+                let $request = &$call.request::<$rpc>()?;
+                $cell
+            });)?)+
         }
     };
 }

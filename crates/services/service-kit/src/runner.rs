@@ -14,7 +14,7 @@ use futures::stream::FuturesUnordered;
 use mutants::mutant;
 use parking_lot::Mutex;
 use platform::WallClock;
-use ports::{ProblemSource, Quota, RecordReplica};
+use ports::{ProblemSource, Quota, RecordReplica, Scope};
 use proto_api::v1::Refusal;
 use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, Records, limits};
 use requests::CONTROL_GROUP;
@@ -30,8 +30,8 @@ use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
 
-/// How often the leader looks for new events and due timers. Polling batches the work, so that a
-/// busy cell writes a few extra log entries per second and not one per event.
+/// The shortest time between two looks for new events and due timers. This batches the work, so that
+/// a busy cell writes a few extra log entries per second and not one per event.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a node checks which groups it leads, and how often a leader deletes expired data.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,6 +58,17 @@ pub trait Worker: Send + Sync + 'static {
     /// Returns true while the worker needs an event for every message.
     fn wants_message_events(&self) -> bool {
         false
+    }
+
+    /// Returns true if no one waits for the worker's writes. See [`Transaction::may_wait`].
+    fn may_wait(&self) -> bool {
+        false
+    }
+
+    /// Returns how long a worker that has caught up lets new events gather. A conversation's events
+    /// come in quick succession, and then need only one transaction.
+    fn gathering_time(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Takes the measurements that a [`ProblemSource`] or a metric needs from a group's records,
@@ -90,6 +101,12 @@ pub trait Timer: Send + Sync + 'static {
     /// Returns true if the timer changes something outside the cluster, such as by sending a
     /// message. It then waits during an [`OutboundPause`](crate::OutboundPause).
     fn is_outbound(&self) -> bool {
+        false
+    }
+
+    /// Returns true if the timer can run within [`Store::as_leader`](crate::Store::as_leader), which
+    /// spares it a round trip for each read.
+    fn reads_as_leader(&self) -> bool {
         false
     }
 
@@ -209,6 +226,8 @@ impl Batch {
                 break;
             }
         }
+        let is_caught_up = cursor.sequence >= *records.0.feed_range().end();
+        writes.may_wait = worker.may_wait() && is_caught_up;
         if writes.is_empty() && missed == 0 && cursor.sequence - committed < RETAINED_EVENTS {
             return Ok(Self { start: position, end: cursor.sequence, missed, writes });
         }
@@ -313,7 +332,7 @@ impl Runner {
                     || self.context.env.edge.spawn("workers", self.clone().lead(group, replica));
                 tasks.entry(group).or_insert_with(|| LeaderTask(start()));
             }
-            sleep(UPKEEP_INTERVAL).await;
+            self.context.env.timer_clock.wait_for_poll(UPKEEP_INTERVAL).await;
         }
     }
 
@@ -349,14 +368,22 @@ impl Runner {
     ) {
         let mut position = 0;
         let log = platform::Throttle::default();
+        let mut is_caught_up = false;
         loop {
+            let gathering_time = worker.gathering_time();
+            let has_new_events = position < *replica.records().feed_range().end();
+            if std::mem::take(&mut is_caught_up) && has_new_events && !gathering_time.is_zero() {
+                sleep(gathering_time).await;
+            }
             let records = replica.records();
             let feed_end = *records.feed_range().end();
             let revision = records.revision();
             let handled = if position > 0 && position == feed_end {
                 Ok(position)
             } else {
-                self.handle_batch(group, records, worker, position).await
+                Scope::background(worker.name())
+                    .run(self.handle_batch(group, records, worker, position))
+                    .await
             };
             match &handled {
                 Err(refused) if refused.retry_after_ms == 0 => {
@@ -373,7 +400,10 @@ impl Runner {
                     match (handled < feed_end, has_advanced) {
                         (true, true) => sleep(Duration::from_millis(1)).await,
                         (true, false) => sleep(POLL_INTERVAL).await,
-                        (false, _) => idle.wait(revision, None).await,
+                        (false, _) => {
+                            is_caught_up = true;
+                            idle.wait(revision, None).await;
+                        }
                     }
                 }
                 Err(refused) => {
@@ -707,7 +737,14 @@ async fn fire(
     record: Arc<Record>,
     log: &platform::Throttle,
 ) -> (Arc<Record>, bool) {
-    if let Err(refused) = timer.fire(group, &record).await {
+    let firing = async {
+        if timer.reads_as_leader() {
+            store.as_leader(timer.kind(), group, timer.fire(group, &record)).await
+        } else {
+            timer.fire(group, &record).await
+        }
+    };
+    if let Err(refused) = Scope::background(timer.kind()).run(firing).await {
         log_failure(log, group, timer.kind(), &refused);
     }
     let key = record.key.clone();

@@ -1,8 +1,8 @@
 //! Serial numbers that are unique in a cell, such as those in ticket IDs.
 //!
 //! A node reserves a block of numbers from its cell's counter, so concurrent creations do not
-//! contend. The rest of a block is lost when the node restarts, so a block has only one number
-//! unless numbers are needed in quick succession.
+//! contend. The rest of a block is lost when the node restarts, so a block is small unless
+//! numbers are needed in quick succession.
 //!
 //! Invariant: no number is issued twice. A restore loses the latest reservations, so the counter
 //! then skips as many numbers as the cell can have issued in the time that is missing.
@@ -16,7 +16,8 @@ use proto_api::v1::Refusal;
 use crate::{Era, ServiceContext, Transaction, retry_on_conflict};
 
 const FIRST_NUMBER: u64 = 1_001;
-const BLOCK_SIZE_MAX: u64 = 50;
+const BLOCK_SIZE_MIN: u64 = 10;
+const BLOCK_SIZE_MAX: u64 = 100;
 /// A block that is used up within this time is followed by a larger one.
 const BUSY_MS: u64 = 2_000;
 /// An upper bound on a cell's average rate of new numbers.
@@ -62,7 +63,7 @@ impl Block {
     /// Returns the size of the block that follows this one.
     fn next_size(&self, now_ms: u64) -> u64 {
         let is_busy = now_ms.abs_diff(self.reserved_ms) < BUSY_MS;
-        if is_busy { (self.size * 2).clamp(1, BLOCK_SIZE_MAX) } else { 1 }
+        if is_busy { (self.size * 2).clamp(BLOCK_SIZE_MIN, BLOCK_SIZE_MAX) } else { BLOCK_SIZE_MIN }
     }
 }
 
@@ -143,9 +144,9 @@ mod tests {
     #[test]
     fn blocks_grow_only_while_numbers_are_needed_quickly() {
         let block = |size| Block { size, reserved_ms: HOUR_MS, ..Block::default() };
-        assert_eq!(block(1).next_size(HOUR_MS + 1), 2);
-        assert_eq!(block(32).next_size(HOUR_MS + 1), BLOCK_SIZE_MAX);
-        assert_eq!(block(32).next_size(HOUR_MS + BUSY_MS), 1);
+        assert_eq!(block(10).next_size(HOUR_MS + 1), 20);
+        assert_eq!(block(80).next_size(HOUR_MS + 1), BLOCK_SIZE_MAX);
+        assert_eq!(block(80).next_size(HOUR_MS + BUSY_MS), BLOCK_SIZE_MIN);
     }
 
     #[test]

@@ -9,15 +9,17 @@ use std::time::Duration;
 use config::Config;
 use futures::future::BoxFuture;
 use keyring::Keyring;
+use mutants::mutant;
 use platform::Compute;
-use ports::{RecordReplica, RecordStore};
+use ports::{ReadMode, RecordReplica, RecordStore, Scope};
 use prost::Message;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query, QueryResult, Record, Records, Scan, Txn, TxnCommitted, TxnError};
 use requests::disk_room::{anonymous_quota_bytes, disk_quota_bytes};
 use requests::errors::{
-    RefusalExt as _, disks_full, field_invalid, internal, not_found, records_unreadable, refusal,
+    RefusalExt as _, disks_full, field_invalid, internal, is_transient, not_found, not_leader,
+    records_unreadable, refusal,
 };
 use requests::{CONTROL_GROUP, validate};
 use ring::{digest, hmac};
@@ -37,7 +39,8 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, Refusal>>;
 
 /// Reads and writes entities in any Raft group. Cheap to clone.
 ///
-/// Reads are linearizable. If the group has no leader, they fail with a retry hint.
+/// Reads are linearizable, except in a read-only RPC whose client has a session token. If they need a
+/// leader and the group has none, they fail with a retry hint.
 #[derive(Clone)]
 pub struct Store {
     records: Arc<dyn RecordStore>,
@@ -81,6 +84,64 @@ impl Store {
             Some((group, Snapshot(replica.records())))
         };
         self.groups().into_iter().filter_map(led).collect()
+    }
+
+    /// Runs `work` so that its reads of `cell` need no round trip, if this node leads the cell.
+    ///
+    /// They are as good as linearizable reads. A write to the cell commits only in the term in which
+    /// they were made, and a write to another group or a result without a write first takes a
+    /// barrier. `work` must call [`Self::end_leader_reads`] before it changes anything outside the
+    /// record stores and the engine. `cause` labels the metrics.
+    ///
+    /// # Errors
+    /// Returns the refusal of `work`, or one with a retry hint if this node no longer leads.
+    pub async fn as_leader<T>(
+        &self,
+        cause: &'static str,
+        cell: u32,
+        work: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let outer = Scope::current().unwrap_or_else(|| Scope::background(cause));
+        let replica = self.replica(cell).filter(|_| cell != CONTROL_GROUP);
+        let term = replica.and_then(|replica| replica.leader_term());
+        // Within another leader's scope, a write must pass that scope's checks.
+        let Some(term) = term.filter(|_| outer.mode() == ReadMode::Quorum) else {
+            return outer.run(work).await;
+        };
+        let scope = outer.as_leader(cause, cell, term);
+        let result = scope.run(work).await;
+        // Work that reports each of its parts, such as a bulk update, is repeated by the next leader.
+        if scope.leader_reads(|reads| reads.is_deposed) {
+            return Err(not_leader(None));
+        }
+        // After one commit, every read has seen all that was acknowledged before `work` began. A
+        // temporary failure says nothing about the data.
+        let needs_barrier = scope.leader_reads(|reads| reads.confirmed == 0)
+            && !result.as_ref().is_err_and(is_transient);
+        if needs_barrier && !mutant!(AnswerWithoutBarrier) {
+            scope.run(self.records.confirm_reads()).await?;
+        }
+        result
+    }
+
+    /// Checks that the reads within [`Self::as_leader`] were current, which is free directly after a
+    /// commit. Later reads take a quorum, and later writes commit in any term.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if this node no longer leads.
+    pub async fn end_leader_reads(&self) -> Result<(), Refusal> {
+        if let Some(scope) = Scope::current() {
+            scope.leader_reads(|reads| reads.has_ended = true);
+        }
+        self.records.confirm_reads().await
+    }
+
+    /// Announces that a read-only RPC is about to write. If it has read a replica, it ends here and
+    /// starts again with current data, so that what it does before its commit happens only once.
+    pub async fn before_write(&self) {
+        if let Some(scope) = Scope::current().filter(|scope| scope.mode() == ReadMode::Replica) {
+            scope.refuse_write().await
+        }
     }
 
     /// Runs lookups in a snapshot of a cell, on a thread that may wait for the disk.
@@ -185,7 +246,7 @@ impl Store {
     }
 
     /// Returns the control group's entity with this ID. If the leader does not respond within 2 s, it
-    /// comes from the local replica, and may be stale.
+    /// comes from the local replica, and may be stale. [`Self::as_leader`] reads it as a session does.
     pub async fn get_or_local<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
         Stored::decode_found(self.record_or_local(Key::new(E::KIND, id)).await)
     }
@@ -206,9 +267,19 @@ impl Store {
 
     fn record_or_local(&self, key: Key) -> BoxFuture<'_, Option<Arc<Record>>> {
         Box::pin(async move {
-            let from_leader = self.record(CONTROL_GROUP, Query::Get(key.clone()));
-            match tokio::time::timeout(LEADER_WAIT, from_leader).await {
-                Ok(Ok(found)) => found,
+            let read = self.record(CONTROL_GROUP, Query::Get(key.clone()));
+            let leads = |scope: &Arc<Scope>| {
+                matches!(scope.mode(), ReadMode::Leader { .. })
+                    && !scope.leader_reads(|reads| reads.has_ended)
+            };
+            let read = async {
+                match Scope::current().filter(leads) {
+                    Some(scope) => scope.read_replicas(read).await,
+                    None => Some(read.await),
+                }
+            };
+            match tokio::time::timeout(LEADER_WAIT, read).await {
+                Ok(Some(Ok(found))) => found,
                 _ => self.local_control().0.get(&key),
             }
         })
@@ -277,7 +348,8 @@ impl Store {
     /// the transaction may have committed.
     pub fn commit(&self, group: u32, transaction: Transaction) -> Pending<'_, Option<u64>> {
         Box::pin(async move {
-            let committed = self.send(group, self.finish(group, transaction)).await?;
+            let may_wait = transaction.may_wait;
+            let committed = self.send(group, self.finish(group, transaction), may_wait).await?;
             Ok(committed.map(|committed| committed.revision))
         })
     }
@@ -296,14 +368,19 @@ impl Store {
         }
     }
 
-    async fn send(&self, group: u32, mut txn: Txn) -> Result<Option<TxnCommitted>, Refusal> {
+    async fn send(
+        &self,
+        group: u32,
+        mut txn: Txn,
+        may_wait: bool,
+    ) -> Result<Option<TxnCommitted>, Refusal> {
         let fence = fence::precondition();
         let is_fenced = fence.is_some();
         if let Some(precondition) = fence {
             txn.preconditions.insert(0, precondition);
         }
         let result = match txn.validate() {
-            Ok(()) => self.records.commit(group, txn).await?,
+            Ok(()) => self.records.commit(group, txn, may_wait).await?,
             Err(invalid) => Err(invalid),
         };
         match result {
@@ -428,7 +505,7 @@ impl<'a> Write<'a> {
         txn.request_id.clone_from(&self.request_id);
         txn.response = store.fingerprint(store.keyring.active(), self.call).unwrap_or_default();
         txn.response.extend(&response);
-        if let Some(committed) = store.send(self.group, txn).await? {
+        if let Some(committed) = store.send(self.group, txn, false).await? {
             return match committed.earlier_response {
                 Some(earlier) => store.replay(self.call, &earlier).map(Some),
                 None => Ok(Some(response)),

@@ -61,8 +61,8 @@ impl RecordReplica for MemoryGroup {
         self.revision.subscribe()
     }
 
-    fn is_leader(&self) -> bool {
-        self.has_quorum.load(Ordering::Relaxed)
+    fn leader_term(&self) -> Option<u64> {
+        self.has_quorum.load(Ordering::Relaxed).then_some(1)
     }
 }
 
@@ -80,8 +80,8 @@ impl RecordReplica for CellReplica {
         self.0.revisions()
     }
 
-    fn is_leader(&self) -> bool {
-        self.0.is_leader()
+    fn leader_term(&self) -> Option<u64> {
+        self.0.leader_term()
     }
 }
 
@@ -122,13 +122,17 @@ impl RecordStore for MemoryStore {
         Ok(group.records().query(&query))
     }
 
-    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
+    async fn commit(&self, group: u32, txn: Txn, _may_wait: bool) -> Result<TxnResult, Refusal> {
         let group = self.leader(group)?;
         let now_ms = self.clock.now_ms();
         let mut records = group.records.lock();
         let result = records.apply(&txn, Time { at_ms: now_ms, wall_ms: now_ms });
         group.revision.send_replace(records.revision());
         Ok(result)
+    }
+
+    async fn confirm_reads(&self) -> Result<(), Refusal> {
+        Ok(())
     }
 
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {

@@ -42,6 +42,8 @@ pub struct Transaction {
     adds_data: bool,
     /// The headroom that the caller has chosen.
     pub(crate) headroom: Option<Headroom>,
+    /// See [`Self::may_wait`].
+    pub(crate) may_wait: bool,
     /// An encoded audit record that has only details. Protobuf merges concatenated messages, so
     /// appending it to the call's audit record adds them.
     pub(crate) audit_details: Vec<u8>,
@@ -196,11 +198,14 @@ impl Transaction {
     }
 
     /// Adds the preconditions, the puts and the deletes of a transaction that writes other records.
-    pub(crate) fn append(&mut self, other: Self) {
+    /// That one must have no events, and its headroom is ignored.
+    pub fn append(&mut self, other: Self) {
+        debug_assert!(other.txn.events.is_empty());
         self.txn.preconditions.extend(other.txn.preconditions);
         self.txn.puts.extend(other.txn.puts);
         self.txn.deletes.extend(other.txn.deletes);
         self.adds_data |= other.adds_data;
+        self.may_wait |= other.may_wait;
     }
 
     /// Removes the [topic](records::TOPIC_FACT) from an event of the group's feed.
@@ -213,6 +218,13 @@ impl Transaction {
     /// store is full, such as resolving a ticket or disabling a user.
     pub fn use_reserve(&mut self) -> &mut Self {
         self.use_headroom(Headroom::Reserve)
+    }
+
+    /// Lets the commit wait for up to a second, so that it can share another transaction's log entry.
+    /// This is for bookkeeping that no person waits for.
+    pub fn may_wait(&mut self) -> &mut Self {
+        self.may_wait = true;
+        self
     }
 
     /// Chooses the headroom, whatever the transaction writes.

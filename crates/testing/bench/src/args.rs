@@ -51,6 +51,11 @@ pub enum BenchCommand {
     /// Reports the worst difference in occupancy, waits, order, offer delay and log entries, using
     /// simulated time.
     Balance(BenchBalanceArgs),
+    /// Count what each action of an agent costs on three distant sites.
+    ///
+    /// Reports round trips, log entries, quorum reads, RPCs and bytes, using simulated time. Fails if
+    /// a count is above its limit.
+    Actions(BenchActionsArgs),
     /// Plan a week of shifts for three sites, and play it through the router.
     ///
     /// Reports the solver's time, broken rules, paid hours against a lower bound, the night hours
@@ -230,6 +235,9 @@ pub struct BenchCompanyArgs {
     /// Number of open wallboards.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     pub wallboards: u32,
+    /// Put a round-trip time of 200 ms between the sites.
+    #[arg(long)]
+    pub wan: bool,
     /// Measurement time in seconds, after all clients have connected.
     #[arg(long, default_value_t = 1_800, value_parser = clap::value_parser!(u32).range(1..=43_200))]
     pub seconds: u32,
@@ -294,6 +302,13 @@ pub struct BenchIdleArgs {
     /// Measurement time in seconds, after a 10 s settling period.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchActionsArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

@@ -3,8 +3,10 @@
 //! `cluster` starts three nodes with the tickets of the history benchmark. The chats, their schedule
 //! and the samples of each minute are those of the soak benchmark. Staff use the console's protocol:
 //! `script` has the console's requests, `page` sends them, and `desk` and `supervisor` decide when.
-//! `mailbox` is the mail server, and `audit` looks for lost mail at the end.
+//! `mailbox` is the mail server, and `audit` looks for lost mail at the end. `actions` counts what each
+//! of those requests costs.
 
+pub mod actions;
 mod audit;
 mod cluster;
 mod desk;
@@ -12,6 +14,7 @@ mod mailbox;
 mod page;
 mod script;
 mod supervisor;
+mod wan;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +33,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::desk::Desk;
 use self::mailbox::Mailbox;
-use self::page::Page;
+use self::page::{Page, Site};
 use self::script::Script;
 use crate::args::{BenchCompanyArgs, BenchSoakArgs};
 use crate::soak::state::{Soak, SoakState};
@@ -46,8 +49,9 @@ const ARRIVAL_INTERVAL: Duration = Duration::from_millis(25);
 /// The shortest setup. After a start, the leaders return to their own sites within this time, which
 /// must not count as an election under load.
 const SETUP_MIN: Duration = Duration::from_secs(100);
-/// The service whose calls make up `inbox_p99_ms`: lists, threads, searches and replies.
-const INBOX_SERVICE: &str = "TicketService/";
+/// The services whose calls make up `inbox_p99_ms`: lists, threads, searches and replies.
+const INBOX_SERVICES: [&str; 2] = ["InboxPageService/", "TicketService/"];
+const REPLY: &str = "TicketService/ReplyToTicket";
 
 /// The result of the company benchmark. CPU and memory are those of the three nodes together.
 #[derive(Clone, Debug, Serialize)]
@@ -62,6 +66,10 @@ pub struct CompanyReport {
     pub delivery_p99_ms: f64,
     /// The latency of the desks' calls of the ticket service, including the failed ones.
     pub inbox_p99_ms: f64,
+    /// The same without the replies to mails.
+    pub read_p99_ms: f64,
+    /// The same for those replies alone.
+    pub reply_p99_ms: f64,
     pub cpu_cores: f64,
     pub generator_cpu_cores: f64,
     /// The highest sample of the resident memory, including mapped files.
@@ -118,7 +126,10 @@ pub struct CallStats {
 #[derive(Default)]
 struct Latencies {
     inbox: LatencyHistogram,
+    reads: LatencyHistogram,
     by_method: BTreeMap<String, LatencyHistogram>,
+    /// The size of all responses.
+    bytes: usize,
 }
 
 /// What the benchmark's tasks share.
@@ -132,10 +143,24 @@ struct Company {
 }
 
 impl Company {
-    fn record(&self, method: &str, latency: Duration) {
+    fn new(soak: Soak, desks: usize) -> anyhow::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            soak: Arc::new(soak),
+            script: Script::load()?,
+            mailbox: Mailbox::default(),
+            latencies: Mutex::default(),
+            desks,
+        }))
+    }
+
+    fn record(&self, method: &str, latency: Duration, bytes: usize) {
         let mut latencies = self.latencies.lock();
-        if method.starts_with(INBOX_SERVICE) {
+        latencies.bytes += bytes;
+        if INBOX_SERVICES.iter().any(|service| method.starts_with(service)) {
             latencies.inbox.record(latency);
+            if method != REPLY {
+                latencies.reads.record(latency);
+            }
         }
         latencies.by_method.entry(method.to_owned()).or_default().record(latency);
     }
@@ -147,15 +172,10 @@ pub async fn run(
     args: &BenchCompanyArgs,
     executor: &Executor,
 ) -> anyhow::Result<CompanyReport> {
-    let company = Arc::new(Company {
-        soak: Arc::new(Soak::new(args.chats as usize, messages_per_second(args))),
-        script: Script::load()?,
-        mailbox: Mailbox::default(),
-        latencies: Mutex::default(),
-        desks: args.desks as usize,
-    });
+    let soak = Soak::new(args.chats as usize, messages_per_second(args));
+    let company = Company::new(soak, args.desks as usize)?;
     let dir = cluster::data_dir(args)?;
-    let cluster = cluster::start(binary, &dir, args.tickets).await?;
+    let (cluster, _wan) = Box::pin(cluster::start(binary, &dir, args, executor)).await?;
     let report = Box::pin(work(&cluster, &company, args, executor)).await;
     report.with_context(|| format!("node logs:\n{}", cluster.logs()))
 }
@@ -175,20 +195,22 @@ async fn work(
     let soak = &company.soak;
     let chats = args.chats as usize;
     cluster::configure(cluster, chats, company.desks).await?;
-    let mut tasks = vec![mailbox::connect(cluster, company, executor).await?];
+    let mut tasks = vec![mailbox::connect(&Site::of(cluster, 0), company, executor).await?];
 
     eprintln!("signing in {} agents", company.desks);
-    let sign_ins = (0..company.desks).map(|index| {
+    let sign_ins = (0..company.desks).map(async |index| {
         // These are the assignees of the loaded tickets.
         let user = format!("agent-{index}");
-        Page::sign_in(cluster, company, index, user, Some(routing_config::agent_id(index)))
+        let agent = Some(routing_config::agent_id(index));
+        Page::join(&Site::of(cluster, index), company, user, agent).await
     });
     let pages: Vec<Page> = stream::iter(sign_ins).buffered(SIGN_INS_MAX).try_collect().await?;
     for index in 0..args.wallboards as usize {
-        let page = Page::sign_in(cluster, company, index, format!("board-{index}"), None).await?;
+        let page =
+            Page::join(&Site::of(cluster, index), company, format!("board-{index}"), None).await?;
         tasks.push(executor.spawn("wallboard", supervisor::show_wallboard(page)).abort_on_drop());
     }
-    let analyst = Page::sign_in(cluster, company, 0, "analyst".to_owned(), None).await?;
+    let analyst = Page::join(&Site::of(cluster, 0), company, "analyst".to_owned(), None).await?;
     let mut desks = Vec::new();
     for (index, page) in pages.into_iter().enumerate() {
         let desk = Arc::new(Desk::new(page, index));
@@ -257,6 +279,7 @@ async fn measure(
         mail_replies: audited.replies_lost,
     };
     let samples = chats.minutes.iter().map(|minute| minute.rss_mib.iter().sum());
+    let reply_p99_ms = latencies.by_method.get(REPLY).map_or(0.0, |calls| calls.percentiles().p99);
     let calls = latencies.by_method.into_iter().map(|(method, histogram)| {
         (method, CallStats { count: histogram.count(), latency_ms: histogram.percentiles() })
     });
@@ -267,6 +290,8 @@ async fn measure(
         chats_min: chats.customers_min,
         delivery_p99_ms: chats.delivery_ms.p99,
         inbox_p99_ms: latencies.inbox.percentiles().p99,
+        read_p99_ms: latencies.reads.percentiles().p99,
+        reply_p99_ms,
         cpu_cores: chats.server_cpus,
         generator_cpu_cores: chats.generator_cpus,
         rss_mib: round(samples.fold(memory_start.rss_mib.max(memory_end.rss_mib), f64::max)),
@@ -313,6 +338,11 @@ pub fn lines(report: &CompanyReport) -> Vec<String> {
         ),
         format!("delivery      p99 {:.1} ms (target: below 150 ms)", report.delivery_p99_ms),
         format!("inbox         p99 {:.1} ms (target: below 200 ms)", report.inbox_p99_ms),
+        format!("  reads       p99 {:.1} ms (target with --wan: below 200 ms)", report.read_p99_ms),
+        format!(
+            "  replies     p99 {:.1} ms (target with --wan: below 800 ms)",
+            report.reply_p99_ms
+        ),
         format!(
             "CPU           nodes {:.2} cores (target: below 1.2), generator {:.2}",
             report.cpu_cores, report.generator_cpu_cores

@@ -23,6 +23,8 @@ use crate::usage;
 const WARM_UP: Duration = Duration::from_secs(10);
 /// Target for maximum CPU usage, as a percentage of one core: 1% for each node.
 const TARGET_PERCENT: f64 = 3.0;
+/// Target for the wakeups of all threads in a second.
+const TARGET_WAKEUPS: f64 = 200.0;
 
 /// The result of the idle benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -37,16 +39,19 @@ pub struct IdleReport {
     pub goal_percent: f64,
     /// Resident set size at the end of the measurement, in MiB.
     pub rss_mib: f64,
+    /// How often a thread has woken up, per second.
+    pub wakeups_per_s: f64,
 }
 
 impl IdleReport {
-    fn new(cpu_s: f64, seconds: f64, rss_mib: f64) -> Self {
+    fn new(cpu_s: f64, seconds: f64, rss_mib: f64, wakeups: u64) -> Self {
         Self {
             seconds,
             cpu_s,
             core_percent: 100.0 * cpu_s / seconds,
             goal_percent: TARGET_PERCENT,
             rss_mib,
+            wakeups_per_s: wakeups as f64 / seconds,
         }
     }
 
@@ -55,8 +60,13 @@ impl IdleReport {
         let comparison = if self.core_percent <= self.goal_percent { "within" } else { "over" };
         format!(
             "three idle sites: {:.1}% of one core ({:.2} CPU s in {:.0} s), {comparison} the target of \
-             {:.0}%; {:.0} MiB",
-            self.core_percent, self.cpu_s, self.seconds, self.goal_percent, self.rss_mib
+             {:.0}%; {:.0} MiB; {:.0} wakeups a second (target: {TARGET_WAKEUPS})",
+            self.core_percent,
+            self.cpu_s,
+            self.seconds,
+            self.goal_percent,
+            self.rss_mib,
+            self.wakeups_per_s
         )
     }
 }
@@ -66,15 +76,17 @@ pub async fn run(binary: &Path, args: &BenchIdleArgs) -> anyhow::Result<IdleRepo
     let mut child = start_dev(binary).await?;
     let pid = child.id().context("`antiphon dev` has already exited")?;
     sleep(WARM_UP).await;
+    let wakeups_before = usage::wakeups(pid);
     let (before, started) = (usage::cpu_s(pid), Instant::now());
     sleep(Duration::from_secs(args.seconds.into())).await;
     let (after, took) = (usage::cpu_s(pid), started.elapsed());
+    let wakeups = usage::wakeups(pid).saturating_sub(wakeups_before);
     let rss_mib = usage::rss_mib(pid);
     if let Some(status) = child.try_wait()? {
         bail!("`antiphon dev` exited during the measurement with {status}");
     }
     child.kill().await?;
-    Ok(IdleReport::new(after - before, took.as_secs_f64(), rss_mib))
+    Ok(IdleReport::new(after - before, took.as_secs_f64(), rss_mib, wakeups))
 }
 
 /// Starts `antiphon dev` and waits until it prints its addresses, which means that it accepts
@@ -101,10 +113,11 @@ mod tests {
 
     #[test]
     fn compares_cpu_usage_with_target() {
-        let report = IdleReport::new(1.8, 60.0, 70.0);
-        let summary = "three idle sites: 3.0% of one core (1.80 CPU s in 60 s), within the target of 3%; 70 MiB";
+        let report = IdleReport::new(1.8, 60.0, 70.0, 9_000);
+        let summary = "three idle sites: 3.0% of one core (1.80 CPU s in 60 s), within the target of 3%; 70 MiB; \
+                       150 wakeups a second (target: 200)";
         assert_eq!(report.summary(), summary);
-        let over = IdleReport::new(1.9, 60.0, 70.0).summary();
+        let over = IdleReport::new(1.9, 60.0, 70.0, 9_000).summary();
         assert!(over.contains("over the target"), "{over}");
     }
 }

@@ -115,13 +115,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             print(&report, args.output, |report| vec![report.summary()])
         }
         BenchCommand::Articles(args) => print(&articles::run(&args)?, args.output, articles::lines),
-        BenchCommand::History(args) => {
-            if let Some(config) = &args.loader_config {
-                return history::loader::run(config, args.tickets);
-            }
-            let report = on_one_thread(async |_| history::run(&server()?, &args).await)?;
-            print(&report, args.output, history::lines)
-        }
+        BenchCommand::History(args) => run_history(&args, server),
         BenchCommand::Import(args) => {
             let report = on_one_thread(async |_| import::run(&server()?, &args).await)?;
             print(&report, args.output, import::lines)
@@ -131,8 +125,20 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             print(&report, args.output, reports::lines)
         }
         BenchCommand::Balance(args) => run_balance(&args),
+        BenchCommand::Actions(args) => run_actions(&args),
         BenchCommand::Schedule(args) => print(&schedule::run(&args)?, args.output, schedule::lines),
     }
+}
+
+fn run_history(
+    args: &args::BenchHistoryArgs,
+    server: impl FnOnce() -> anyhow::Result<std::path::PathBuf>,
+) -> anyhow::Result<()> {
+    if let Some(config) = &args.loader_config {
+        return history::loader::run(config, args.tickets);
+    }
+    let report = on_one_thread(async |_| history::run(&server()?, args).await)?;
+    print(&report, args.output, history::lines)
 }
 
 /// Runs the balance benchmark. It uses simulated time, so a missed limit fails it on any machine.
@@ -141,6 +147,12 @@ fn run_balance(args: &args::BenchBalanceArgs) -> anyhow::Result<()> {
     print(&report, args.output, balance::lines)?;
     anyhow::ensure!(report.worst.is_within_limits(), "a figure is beyond its limit");
     Ok(())
+}
+
+fn run_actions(args: &args::BenchActionsArgs) -> anyhow::Result<()> {
+    let report = company::actions::run()?;
+    print(&report, args.output, company::actions::lines)?;
+    company::actions::check_limits(&report)
 }
 
 /// Fails a run that lost messages. A slow run still succeeds, because speed depends on the machine.

@@ -13,6 +13,14 @@ pub fn cpu_s(pid: u32) -> f64 {
     ProcessUsage::for_pid(pid).cpu_seconds().unwrap_or(0.0)
 }
 
+/// Returns how often the running threads of a process have gone to sleep.
+pub fn wakeups(pid: u32) -> u64 {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let statuses =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+    statuses.filter_map(|status| number(&status, "voluntary_ctxt_switches:")).sum()
+}
+
 /// Returns the peak resident set size of a process, in MiB.
 pub fn peak_rss_mib(pid: u32) -> f64 {
     status_mib(pid, "VmHWM:")
@@ -36,7 +44,7 @@ pub fn rss_mib_by_node(cluster: &LocalCluster) -> Vec<f64> {
 
 fn status_mib(pid: u32, key: &str) -> f64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    kib(&text, key).map_or(0.0, |kib| (kib as f64) / 1_024.0)
+    number(&text, key).map_or(0.0, |kib| (kib as f64) / 1_024.0)
 }
 
 /// Returns true if `dir` exists and is not on an in-memory file system, where fsync timings would
@@ -49,7 +57,7 @@ pub fn is_on_disk(dir: &Path) -> bool {
     !matches!(file_system(&mounts, &dir), Some("tmpfs" | "ramfs"))
 }
 
-fn kib(status: &str, key: &str) -> Option<u64> {
+fn number(status: &str, key: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -69,7 +77,7 @@ mod tests {
 
     #[test]
     fn parses_peak_memory_in_kib() {
-        assert_eq!(kib("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"), Some(2_048));
+        assert_eq!(number("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"), Some(2_048));
     }
 
     #[test]

@@ -56,6 +56,7 @@ mod journal;
 mod knowledge_stories;
 mod large_conversation;
 mod late_site;
+mod local_reads;
 mod log_privacy;
 mod lost_files;
 mod malformed_requests;

@@ -610,6 +610,7 @@ impl Process {
                     self.register(&inspector);
                     crate::load::site_loss::start(node.service_context(), &self.checker);
                     crate::load::records::start(node.service_context(), &self.checker);
+                    crate::load::sessions::start(node.service_context(), &self.checker);
                     let random = env.random.fork();
                     let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);
                     let stale_proposals = stale_proposals::propose(&self.checker, &inspector);

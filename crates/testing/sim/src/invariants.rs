@@ -46,6 +46,7 @@
 //! | `node_ids_unique` | Node IDs are not reused after disk loss. |
 //! | `rollback_detected` | A node on a rolled-back disk never serves. |
 //! | `proposal_term` | Proposals are appended only in their own term. |
+//! | `local_reads` | Sessions never go back, replicas are at most 30 s old, and deposed leaders decide nothing. |
 //! | `records_consistent` | Records last until they expire, unique keys stay unique, and workers miss no event. |
 //! | `erasure_final` | An erasure never reaches data written after it reported success. |
 //! | `no_panics` | Nothing panics and no command fails in the state machine. |
@@ -72,6 +73,7 @@ pub(crate) mod fixtures;
 pub mod handover_list_complete;
 pub mod idempotent_requests;
 pub mod leader_completeness;
+pub mod local_reads;
 pub mod log_matching;
 pub mod monotonic_reads;
 pub mod no_duplicates;

@@ -19,6 +19,7 @@ pub mod purges;
 pub mod readers;
 pub mod records;
 mod routing_config;
+pub mod sessions;
 mod single_attempt;
 pub mod site_loss;
 mod staff;

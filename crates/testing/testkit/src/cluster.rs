@@ -67,6 +67,8 @@ pub struct NodeLocation {
     pub ip: Option<IpAddr>,
     /// Offset added to the default ports, for nodes that share an IP address.
     pub port_offset: u16,
+    /// The address at which the other nodes reach this one. Empty for its own peer address.
+    pub advertise_peer: String,
     /// Command prefix that launches a process at this location. Empty to run the binary directly.
     pub command_prefix: Vec<String>,
     /// Additional environment variables for the process.
@@ -586,13 +588,14 @@ impl LocalNode {
 
     fn configure(&self) -> anyhow::Result<()> {
         let Self { name, api, peer, admin, .. } = self;
-        let NodeLocation { site, region, .. } = &self.location;
+        let NodeLocation { site, region, advertise_peer, .. } = &self.location;
         let data = self.data.display();
         let text = format!(
             "[cluster]\nname = \"local\"\n\
              [site]\nname = \"{site}\"\nregion = \"{region}\"\n\
              [node]\nname = \"{name}\"\ndata_dir = \"{data}\"\n\
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\
+             advertise_peer = \"{advertise_peer}\"\n\
              [tls]\napi = \"proxy\"\n\
              [log]\nlevel = \"warn\"\n"
         );

@@ -36,6 +36,9 @@ class Options:
         retry_for: How long a call, or a stream that has never connected, starts new attempts.
         reconnect_for: How long a broken stream tries to reconnect.
         learn_endpoints: Whether to also fail over to the addresses that the cluster advertises.
+        local_reads: Whether a node may answer reads of tickets, customers and other records from
+            its own replica. They still include this client's writes, but can miss another's
+            latest. Leave it off if you react to webhooks.
         ca_file: A PEM file with the CA certificates to trust instead of the system's.
     """
 
@@ -43,6 +46,7 @@ class Options:
     retry_for: float = 30
     reconnect_for: float = 120
     learn_endpoints: bool = True
+    local_reads: bool = False
     ca_file: str | None = None
 
     def __post_init__(self) -> None:
@@ -62,7 +66,7 @@ class Connection:
         if not urls or not all(url.startswith(("http://", "https://")) for url in urls):
             raise ValueError(f"expected URLs that start with http:// or https://, got {urls}")
         self.options = options
-        self.transport = Transport(options.ca_file)
+        self.transport = Transport(options.ca_file, options.local_reads)
         self._configured = [url.rstrip("/") for url in urls]
         self._learned: list[str] = []
         self._sites: list[str] | None = None if options.learn_endpoints else []

@@ -271,6 +271,12 @@ class ConsoleService(Service[C]):
     list_names = Unary("ListNames", api.ListNamesRequest, api.ListNamesResponse, repeatable=True)
     set_name = Unary("SetName", api.SetNameRequest, api.SetNameResponse)
 
+class InboxPageService(Service[C]):
+    _name = "antiphon.console.v1.InboxPageService"
+    get_inbox_settings = Unary("GetInboxSettings", api.GetInboxSettingsRequest, api.GetInboxSettingsResponse, repeatable=True)
+    list_view = Unary("ListView", api.ListViewRequest, api.ListViewResponse, repeatable=True)
+    get_thread = Unary("GetThread", api.GetThreadRequest, api.GetThreadResponse, repeatable=True)
+
 class CustomerService(Service[C]):
     _name = "antiphon.customers.v1.CustomerService"
     get_customer = Unary("GetCustomer", api.GetCustomerRequest, api.GetCustomerResponse, repeatable=True)
@@ -616,6 +622,7 @@ class Services(Generic[C]):
         self.coaching: CoachingService[C] = CoachingService(caller)
         self.config_editor: ConfigEditorService[C] = ConfigEditorService(caller)
         self.console: ConsoleService[C] = ConsoleService(caller)
+        self.inbox_page: InboxPageService[C] = InboxPageService(caller)
         self.customer: CustomerService[C] = CustomerService(caller)
         self.desk: DeskService[C] = DeskService(caller)
         self.forecast: ForecastService[C] = ForecastService(caller)

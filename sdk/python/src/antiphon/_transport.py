@@ -19,10 +19,36 @@ END_STREAM = 2
 CONNECT_TIMEOUT = 2.0
 # A node allows two minutes for a file, after waiting up to ten seconds for its turn.
 TRANSFER_TIMEOUT = 130.0
+SESSION_HEADER = "antiphon-session"
+
+
+class SessionToken:
+    """What a client has written and read: an era, and a position for each Raft group."""
+
+    def __init__(self) -> None:
+        self._era = ""
+        self._positions: dict[str, int] = {}
+
+    def merge(self, header: str) -> None:
+        """Adds a response's token, such as `0;0=57;1=1203`. One of another era replaces this."""
+        era, *parts = header.split(";")
+        if era != self._era:
+            self._era, self._positions = era, {}
+        for part in parts:
+            group, position = part.split("=")
+            self._positions[group] = max(int(position), self._positions.get(group, 0))
+
+    @property
+    def header(self) -> str:
+        """The token to send, which is empty before the first response."""
+        parts = (f"{group}={position}" for group, position in self._positions.items())
+        return ";".join([self._era, *parts])
 
 
 class Transport:
-    def __init__(self, ca_file: str | None) -> None:
+    def __init__(self, ca_file: str | None, local_reads: bool) -> None:
+        self._local_reads = local_reads
+        self._session = SessionToken()
         self._http = httpx.AsyncClient(
             verify=ssl.create_default_context(cafile=ca_file),
             timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT),
@@ -36,10 +62,14 @@ class Transport:
     async def unary(self, url: str, path: str, token: str, request: Json, timeout: float) -> Json:
         headers = _headers("application/json", token)
         headers["connect-timeout-ms"] = str(round(timeout * 1000))
+        if session := self._session.header:
+            headers[SESSION_HEADER] = session
         body = json.dumps(request)
         with _network_errors(url):
             async with asyncio.timeout(timeout):
                 response = await self._http.post(f"{url}/{path}", headers=headers, content=body)
+            if self._local_reads and SESSION_HEADER in response.headers:
+                self._session.merge(response.headers[SESSION_HEADER])
             _check_status(response)
             result: Json = response.json()
             return result

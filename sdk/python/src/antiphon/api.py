@@ -326,6 +326,7 @@ class Access(Model):
     roles: Sequence[Role] = ()
     scope: str = ""
     audit: AuditMode = "AUDIT_MODE_UNSPECIFIED"
+    linearizable: bool = False
 
 class Principal(Model):
     role: Role = "ROLE_UNSPECIFIED"
@@ -3319,6 +3320,7 @@ class GetConsoleInfoResponse(Model):
     dev: bool = False
     wall_ms: int = 0
     company_name: str = ""
+    pages_version: str = ""
 
 class Name(Model):
     kind: NameKind = "NAME_KIND_UNSPECIFIED"
@@ -3339,6 +3341,45 @@ class SetNameRequest(Model):
     name: str = ""
 
 class SetNameResponse(Model): ...
+
+class GetInboxSettingsRequest(Model): ...
+
+class GetInboxSettingsResponse(Model):
+    desk: GetDeskSettingsResponse = UNSET
+    canned_replies: ListCannedRepliesResponse = UNSET
+    macros: ListMacrosResponse = UNSET
+    signature: GetSignatureResponse = UNSET
+    tickets: GetTicketSettingsResponse = UNSET
+
+class ListViewRequest(Model):
+    list: ListTicketsRequest = UNSET
+    presence: SetPresenceRequest = UNSET
+
+class ListViewResponse(Model):
+    page: ListTicketsResponse = UNSET
+    oldest: ListTicketsResponse = UNSET
+    presence: SetPresenceResponse = UNSET
+
+class GetThreadRequest(Model):
+    ticket: GetTicketRequest = UNSET
+    conversation_id: str = ""
+    language: str = ""
+    with_articles: bool = False
+    next_ticket_id: str = ""
+
+class GetThreadResponse(Model):
+    ticket: GetTicketResponse = UNSET
+    mails: Mapping[int, GetTicketMailResponse] = EMPTY
+    customer: GetCustomerResponse = UNSET
+    customer_tickets: Sequence[ListTicketsResponse] = ()
+    region: GetRegionCardResponse = UNSET
+    delivery: GetDeliveryResponse = UNSET
+    assist: GetAssistOptionsResponse = UNSET
+    articles: SearchArticlesResponse = UNSET
+    visitor: GetVisitorDetailsResponse = UNSET
+    annotations: GetAnnotationsResponse = UNSET
+    translations: ListTranslationsResponse = UNSET
+    next: GetTicketResponse = UNSET
 
 class IdentityKey(Model):
     account: str = ""
@@ -3399,6 +3440,7 @@ class GetCustomerRequest(Model):
 
 class GetCustomerResponse(Model):
     customer: Customer = UNSET
+    has_crm: bool = False
 
 class SearchCustomersRequest(Model):
     query: str = ""
@@ -5079,6 +5121,8 @@ class WatchInboxResponse(Model):
     presence: Presence = UNSET
     missing_cells: Sequence[str] = ()
     chat_waits: ChatWaits = UNSET
+    counts: Mapping[str, int] = EMPTY
+    has_more: Sequence[str] = ()
 
 class InboxFocus(Model):
     view_ids: Sequence[str] = ()
@@ -5490,6 +5534,7 @@ class GetTicketRequest(Model):
     before_sequence: int = 0
     conversation_id: str = ""
     has_stream: bool = False
+    prefetch: bool = False
 
 class GetTicketResponse(Model):
     ticket: Ticket = UNSET

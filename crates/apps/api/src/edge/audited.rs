@@ -16,7 +16,7 @@ use proto_api::rpc::Schema;
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_records::identity_id;
-use requests::errors::{internal, message_malformed};
+use requests::errors::{audit_buffer_full, internal, message_malformed};
 use requests::{normalize, validate};
 
 use super::RequestTypes;
@@ -88,6 +88,7 @@ const DETAIL_FIELDS: &[&str] = &[
     "macro_id",
     "message_id",
     "pool",
+    "prefetch",
     "queues",
     "ready",
     "restore",
@@ -195,7 +196,8 @@ impl CallAudit {
     /// audited.
     ///
     /// # Errors
-    /// Returns `MESSAGE_MALFORMED` if the request cannot be decoded.
+    /// Returns `MESSAGE_MALFORMED` if the request cannot be decoded, or `RESOURCE_EXHAUSTED` for a
+    /// read that the log has no room for.
     pub(super) fn begin(
         &self,
         call: &mut ForwardCall,
@@ -207,6 +209,9 @@ impl CallAudit {
         let is_read = mode == AuditMode::Unspecified;
         if is_read && !call.principal.as_deref().is_some_and(is_accountable) {
             return Ok(None);
+        }
+        if is_read && !self.log.has_room() {
+            return Err(audit_buffer_full());
         }
         let request_type = types.get(&call.method);
         let request_type = request_type.ok_or_else(|| internal("the RPC has no descriptor"))?;

@@ -3,16 +3,17 @@
 //! If a call times out and may have changed state, the result is `OUTCOME_UNKNOWN`. Leader
 //! discovery and retries are handled by `ports::LeaderClient`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use platform::trace::{TRACEPARENT, TraceContext};
-use ports::{CallResult, Caller};
+use ports::{CallResult, Caller, Dispatcher};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{self, RefusalExt, refusal};
-use requests::methods::{Dispatch, Method, Target};
+use requests::methods::{Dispatch, Method, MethodTable, Target};
 use requests::staff_scope::StaffScope;
 use requests::{CONTROL_GROUP, limits};
 use tokio::time::timeout;
@@ -61,12 +62,13 @@ impl Edge {
         }
     }
 
+    /// Returns what executes the calls that the services on this node make to `methods`.
+    pub fn dispatcher(&self, methods: MethodTable) -> Arc<dyn Dispatcher> {
+        Arc::new(EdgeDispatcher { edge: self.clone(), methods })
+    }
+
     /// Executes a call that a service on this node makes. A deadline of 0 selects the default.
-    ///
-    /// # Errors
-    ///
-    /// Returns the refusal of the method's route or handler, or of the forwarding.
-    pub async fn call_for_service(&self, method: &Method, mut call: ForwardCall) -> CallResult {
+    async fn call_for_service(&self, method: &Method, mut call: ForwardCall) -> CallResult {
         call.site = self.cluster().site();
         if call.deadline_ms == 0 {
             call.deadline_ms = millis(limits::UNARY_DEADLINE);
@@ -102,6 +104,9 @@ impl Edge {
                 // local handlers write to cells.
                 if let Some(audited) = audited {
                     audited.attach(self.locator().default_cell().0, &mut call);
+                }
+                if let Some(group) = handlers.cell_of(&call) {
+                    return self.call_leader(ForwardCall { group, ..call }).await;
                 }
                 if method.path == LONG_POLL {
                     return tokio::select! {
@@ -161,6 +166,21 @@ impl Edge {
             )
             .with("waitedMs", deadline_ms)
             .retry(limits::RETRY_QUORUM_MS)),
+        }
+    }
+}
+
+struct EdgeDispatcher {
+    edge: Edge,
+    methods: MethodTable,
+}
+
+#[async_trait::async_trait]
+impl Dispatcher for EdgeDispatcher {
+    async fn dispatch(&self, call: ForwardCall) -> CallResult {
+        match self.methods.get(&call.method) {
+            Some(method) => self.edge.call_for_service(method, call).await,
+            None => Err(errors::internal(format!("{} is not a unary RPC", call.method))),
         }
     }
 }

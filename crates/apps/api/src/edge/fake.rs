@@ -207,6 +207,20 @@ impl Edge {
     }
 }
 
+impl ports::RecordReplica for FakeDeps {
+    fn records(&self) -> records::Records {
+        records::Records::default()
+    }
+
+    fn revisions(&self) -> tokio::sync::watch::Receiver<u64> {
+        tokio::sync::watch::channel(0).1
+    }
+
+    fn leader_term(&self) -> Option<u64> {
+        None
+    }
+}
+
 /// Returns an edge for a single cell, and the fake that controls it.
 pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
     edge_with_locator(Arc::new(SingleCell(CellId(1))))
@@ -219,6 +233,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         request_types: super::RequestTypes::new([&proto_api::v1::SCHEMA]),
         audit: super::CallAudit::new(fake.clone(), [&proto_api::v1::SCHEMA]),
         leader_client: fake.clone(),
+        control: fake.clone(),
         cluster: fake.clone(),
         cluster_admin: fake.clone(),
         node_admin: fake.clone(),

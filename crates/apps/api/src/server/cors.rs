@@ -16,9 +16,10 @@ use tower_http::cors::{self, AllowHeaders, AllowOrigin, Cors, CorsLayer};
 
 use crate::grpc_web::tag_grpc_web;
 
-/// The response headers that carry the gRPC status. Browsers hide them from scripts unless they are
-/// explicitly exposed.
-const EXPOSED_HEADERS: [HeaderName; 6] = [
+/// The response headers that carry the gRPC status and the session token. Browsers hide them from
+/// scripts unless they are explicitly exposed.
+const EXPOSED_HEADERS: [HeaderName; 7] = [
+    HeaderName::from_static(proto_api::session::SESSION_HEADER),
     HeaderName::from_static(requests::errors::REASON_HEADER),
     HeaderName::from_static(requests::errors::CUSTOMER_TEXT_HEADER),
     HeaderName::from_static("retry-after"),

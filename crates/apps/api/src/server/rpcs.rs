@@ -4,6 +4,7 @@
 //! services. The engine's streams are the hot path, so they stay typed and decode each message only
 //! once.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 
@@ -12,7 +13,9 @@ use futures::future::BoxFuture;
 use grpc::codec::{RawBytes, SmallBuffers};
 use ports::Caller;
 use proto_api::rpc::Rpc as _;
+use proto_api::session::SESSION_HEADER;
 use proto_api::v1::{CloseRequest, SendRequest, WatchRealtimeStatsRequest};
+use proto_internal::is_service_method;
 use requests::errors::status;
 use requests::limits;
 use requests::methods::{Method, MethodTable, StreamHandler};
@@ -36,8 +39,13 @@ const REPLIES: [&str; 2] =
 
 /// Adds a route for each method in the table and for each stream.
 pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTable) -> AxumRouter {
+    let rpcs = methods.schemas().flat_map(|schema| schema.rpcs);
+    let linearizable = BTreeSet::from_iter(rpcs.filter(|rpc| rpc.linearizable).map(|rpc| rpc.path));
     for method in methods.iter() {
-        let service = Unary(edge.clone(), method.clone());
+        let reads_replicas = method.read_only
+            && is_service_method(method.path)
+            && !linearizable.contains(method.path);
+        let service = Unary { edge: edge.clone(), method: method.clone(), reads_replicas };
         router = route(router, method.path, service, |service, request| {
             let mut server = server(RawBytes, &request);
             Box::pin(async move { server.unary(service, request).await })
@@ -108,14 +116,19 @@ fn server<C: Codec>(codec: C, request: &HttpRequest) -> Grpc<C> {
 
 /// Executes one method of the table.
 #[derive(Clone)]
-struct Unary(Edge, Method);
+struct Unary {
+    edge: Edge,
+    method: Method,
+    /// True if this node's replicas may serve it.
+    reads_replicas: bool,
+}
 
 impl UnaryService<Bytes> for Unary {
     type Response = Bytes;
     type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let Self(edge, method) = self.clone();
+        let Self { edge, method, reads_replicas } = self.clone();
         let (metadata, mut extensions, payload) = request.into_parts();
         let caller = extensions.remove::<Caller>().unwrap_or_default();
         let write_budget = extensions.remove::<WriteBudget>();
@@ -125,8 +138,17 @@ impl UnaryService<Bytes> for Unary {
             if is_charged && let Some(budget) = write_budget {
                 budget.charge(payload.len(), REPLIES.contains(&method.path)).map_err(status)?;
             }
-            let result = edge.call(&method, payload, &metadata, caller).await;
-            result.map(Response::new).map_err(status)
+            let (result, token) =
+                edge.call_in_session(&method, reads_replicas, payload, &metadata, caller).await;
+            let mut result = result.map(Response::new).map_err(status);
+            let metadata = match &mut result {
+                Ok(response) => response.metadata_mut(),
+                Err(status) => status.metadata_mut(),
+            };
+            if let Ok(token) = token.to_string().parse() {
+                metadata.insert(SESSION_HEADER, token);
+            }
+            result
         })
     }
 }

@@ -3,7 +3,8 @@
 // Without TLS, a browser opens at most six connections to a host, so a user's tabs share one stream. The tab that was
 // used last holds it, and passes its responses on to the others. They tell it what they show.
 //
-// Invariant: every new stream starts with a reset, so a change between two streams is not missed.
+// Invariant: every new stream starts with a reset, so a change between two streams is not missed. A page's first reads
+// wait for the first reset, instead of being repeated after it.
 
 import { ApiError, toApiError, unary } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
@@ -19,6 +20,13 @@ import { me } from "./session.js";
 /** A stream responds at least every 15 seconds. After two missing responses, it is replaced. */
 const SILENCE_MAX_MS = 35_000;
 const PRESENCE_TIMEOUT_MS = 4_000;
+/** How long the first reads wait for the stream. */
+const START_WAIT_MS = 3_000;
+
+let hasStarted = false;
+let resolveStart = () => {};
+/** Resolves when the page should read what it shows. Every later change then arrives, or leads to a reset. */
+export const started = /** @type {Promise<void>} */ (new Promise((resolve) => (resolveStart = resolve)));
 
 /** The user's views with their counts. Empty until the stream has answered. */
 export const views = signal(/** @type {tickets.TicketView[]} */ ([]));
@@ -44,13 +52,17 @@ const presence = new PresenceReporter(sendPresence);
 let holder;
 /** Carries the stream's responses to the user's other tabs, and their focus back. @type {BroadcastChannel | undefined} */
 let otherTabs;
-/** This tab's stream. `id` is empty until it has answered. @type {{controller: AbortController, url: string, id: string} | undefined} */
+/** `id` is empty until it has answered. @typedef {{controller: AbortController, url: string, id: string, presence?: tickets.Presence}} Stream */
+/** This tab's stream. @type {Stream | undefined} */
 let stream;
 let watchdog = 0;
 /** The ID of a stream that has missed a new focus. It may have skipped changes that are shown. */
 let uninformedId = "";
 /** The last focus that a stream has confirmed, as JSON. */
 let confirmedFocus = "";
+/** The last report that a stream has confirmed, as JSON. Empty if the stream may have another. */
+let confirmedReport = "";
+let reportsInFlight = 0;
 
 /** @template T @param {Set<T>} listeners @param {T} listener @returns {() => void} */
 function subscribe(listeners, listener) {
@@ -59,14 +71,14 @@ function subscribe(listeners, listener) {
 }
 
 /**
- * Calls `listener` now, and whenever the topic may have changed. Calls never overlap, and one that rejects is repeated.
+ * Calls `listener` once the page has `started`, and whenever the topic may have changed. Calls never overlap, and one that rejects is repeated.
  * Returns a function that unsubscribes.
  * @param {tickets.InboxTopic} topic @param {() => unknown} listener
  */
 export function onTopic(topic, listener) {
   const refresher = new Refresher(listener);
   const unsubscribe = subscribe(topicListeners, { topic, refresher });
-  refresher.refresh();
+  void started.then(() => refresher.refresh());
   return () => {
     unsubscribe();
     refresher.stop();
@@ -115,25 +127,77 @@ export function onReset(listener) {
  */
 export function setPresence(ticketId, typing = false) {
   const isOtherTicket = ticketId !== presence.ticketId;
-  if (isOtherTicket) viewers.value = [];
+  // A quick return to a ticket is not reported, so the stream does not repeat its viewers.
+  if (isOtherTicket) viewers.value = stream?.presence?.ticketId === ticketId ? stream.presence.viewers : [];
   presence.set(ticketId, typing);
   if (isOtherTicket) announceFocus();
   if (ticketId && (isOtherTicket || typing) && !document.hidden) takeStream();
 }
 
+/** Delays the next report of the presence and the focus until `read` has settled. @param {Promise<unknown>} read */
+export const delayPresence = (read) => presence.waitFor(read);
+
+/** Returns what this tab's stream needs to be told, if anything. @param {import("./presence.js").Presence} current */
+function nextReport(current) {
+  if (!stream?.id) return undefined;
+  const report = { streamId: stream.id, ...current, focus: reportedFocus([...focusByTab.values()]) };
+  // A report that the user is writing lapses unless it is repeated.
+  return current.typing || JSON.stringify(report) !== confirmedReport ? report : undefined;
+}
+
+/** @param {NonNullable<ReturnType<typeof nextReport>>} report */
+function confirm(report) {
+  confirmedReport = JSON.stringify(report);
+  confirmedFocus = JSON.stringify(report.focus);
+  if (uninformedId && stream?.id === uninformedId) openStream();
+}
+
 /** Only the node that has the stream knows its ID, so the call does not fail over. @param {import("./presence.js").Presence} current */
 async function sendPresence(current) {
-  if (!stream?.id) return;
+  const report = nextReport(current);
+  if (!stream || !report) return;
   const options = { token: connection.token, timeoutMs: PRESENCE_TIMEOUT_MS };
-  const request = { streamId: stream.id, ...current, focus: reportedFocus([...focusByTab.values()]) };
-  await unary(stream.url, "InboxService/SetPresence", request, options).catch((error) => {
-    // The stream has ended, and its successor repeats the presence.
-    if (error instanceof ApiError && error.reason === "NOT_FOUND") return;
-    if (JSON.stringify(request.focus) !== confirmedFocus) uninformedId = request.streamId;
-    throw toApiError(error);
-  });
-  confirmedFocus = JSON.stringify(request.focus);
-  if (uninformedId && stream?.id === uninformedId) openStream();
+  confirmedReport = "";
+  reportsInFlight++;
+  try {
+    await unary(stream.url, "InboxService/SetPresence", report, options);
+  } catch (error) {
+    // Without this stream, its successor repeats the presence.
+    if (!(error instanceof ApiError && error.reason === "NOT_FOUND")) {
+      if (JSON.stringify(report.focus) !== confirmedFocus) uninformedId = report.streamId;
+      throw toApiError(error);
+    }
+  } finally {
+    reportsInFlight--;
+  }
+  confirm(report);
+}
+
+/**
+ * Lists a view. The call also carries the page's new focus, which otherwise follows by itself.
+ * @param {Input<tickets.ListTicketsRequest>} list @param {{patienceMs?: number}} [options]
+ */
+export async function listView(list, options) {
+  // Two reports could overtake each other.
+  const report = reportsInFlight === 0 ? nextReport(presence.current()) : undefined;
+  const listing = connection.call("InboxPageService/ListView", { list, presence: report }, options);
+  if (!report) return listing;
+  confirmedReport = "";
+  reportsInFlight++;
+  delayPresence(listing);
+  try {
+    const response = await listing;
+    if (response.presence) confirm(report);
+    return response;
+  } finally {
+    reportsInFlight--;
+    presence.repeat();
+  }
+}
+
+function finishStart() {
+  hasStarted = true;
+  resolveStart();
 }
 
 /** Keeps one listener's bug from stopping the others. @param {() => unknown} call */
@@ -145,9 +209,19 @@ function guarded(call) {
   }
 }
 
+/** Returns the views with a response's new counts. @param {tickets.TicketView[]} known @param {tickets.WatchInboxResponse} response */
+function withCounts(known, { counts, hasMore }) {
+  return known.map((view) => {
+    const count = counts[view.viewId];
+    return count === undefined ? view : { ...view, count, hasMore: hasMore.includes(view.viewId) };
+  });
+}
+
 /** Applies a response of this tab's stream or of another's. @param {tickets.WatchInboxResponse} response */
 function apply(response) {
   restartWatchdog();
+  const isReset = response.reset && hasStarted;
+  if (response.reset) finishStart();
   if (response.streamId) {
     // Every tab that is still open tells the new stream its focus.
     focusByTab.clear();
@@ -156,14 +230,15 @@ function apply(response) {
   }
   batch(() => {
     if (response.views.length > 0) views.value = response.views;
+    if (Object.keys(response.counts).length > 0) views.value = withCounts(views.peek(), response);
     if (response.chatWaits) chatWaits.value = response.chatWaits.sinceWallMs;
     if (response.missingCells.join() !== missingCells.peek().join()) missingCells.value = response.missingCells;
-    if (response.reset) for (const listener of [...resetListeners]) guarded(listener);
+    if (isReset) for (const listener of [...resetListeners]) guarded(listener);
     if (response.updates.length > 0)
       for (const { listener } of [...updateListeners]) guarded(() => listener(response.updates));
   });
   for (const { topic, refresher } of topicListeners)
-    if (response.reset || response.topics.includes(topic)) refresher.refresh();
+    if (isReset || response.topics.includes(topic)) refresher.refresh();
 }
 
 function closeStream() {
@@ -175,17 +250,20 @@ function closeStream() {
 function openStream() {
   closeStream();
   restartWatchdog();
+  /** @type {Stream} */
   const opened = { controller: new AbortController(), url: "", id: "" };
   stream = opened;
   function request() {
     opened.url = connection.url.peek();
     opened.id = "";
+    opened.presence = undefined;
     viewers.value = [];
     return {};
   }
   /** @param {tickets.WatchInboxResponse} response */
   function onResponse(response) {
     if (response.streamId) opened.id = response.streamId;
+    opened.presence = response.presence ?? opened.presence;
     if (response.presence?.ticketId === presence.ticketId) viewers.value = response.presence.viewers;
     otherTabs?.postMessage(response);
     apply(response);
@@ -210,6 +288,7 @@ export function startChanges() {
   if (holder) return;
   const current = storedSignal(`changes.${me().name}`, "");
   holder = current;
+  setTimeout(finishStart, START_WAIT_MS);
   otherTabs = new BroadcastChannel(`antiphon.changes.${me().name}`);
   otherTabs.onmessage = ({ data }) => {
     if (data.tabId) noteFocus(data.tabId, data.focus);

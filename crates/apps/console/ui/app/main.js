@@ -5,6 +5,7 @@ import { connection } from "../lib/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { html, render } from "../lib/preact.js";
 import { isAccountLink } from "./account-links.js";
+import { startChanges } from "./changes.js";
 import { movedPath } from "./navigation.js";
 import { preferredLanguages } from "./preferences.js";
 import { navigate, route } from "./router.js";
@@ -21,6 +22,8 @@ const moved = movedPath(route.value.segments);
 if (moved) navigate(moved, { replace: true });
 connection.heartbeatMethod = "AgentService/Heartbeat";
 if (!isSignInLink() && !isAccountLink()) restoreSession();
+// The screen's first reads wait for this stream.
+if (principal.value) startChanges();
 // The screen's modules load while the connection starts. `loadScreens` reports a failure.
 SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))
   ?.load()

@@ -1,10 +1,13 @@
-// Decides when to tell colleagues which ticket the user has open, and whether the user is writing.
+// Decides when to tell the stream of changes what the page shows: its focus, the open ticket, and whether the user is
+// writing. One action of the user changes these several times, and leads to one report.
 
 import { sleep } from "../lib/connection.js";
 import { Refresher } from "./refresher.js";
 
-/** The shortest time between two reports, so that paging through a list does not report every ticket. */
-const PAUSE_MS = 500;
+/** How long a report waits for further changes. Paging through a list therefore does not report every ticket. */
+const PAUSE_MS = 300;
+/** How long a report waits for a read. The node keeps the changes of ten seconds for a late focus. */
+const READ_WAIT_MS = 3_000;
 /** The node forgets after ten seconds that the user is writing, so further keystrokes repeat the report. */
 const TYPING_REPEAT_MS = 5_000;
 
@@ -16,16 +19,30 @@ export class PresenceReporter {
   #typing = false;
   #typedMs = 0;
   #reportedMs = 0;
+  /** True while a report is due that has not been composed yet. */
+  #isWaiting = false;
+  /** @type {Promise<unknown> | undefined} */
+  #read;
   #refresher;
 
   /** @param {(presence: Presence) => Promise<unknown>} send */
   constructor(send) {
     this.#refresher = new Refresher(async () => {
-      this.#reportedMs = Date.now();
-      const typing = this.#typing && Date.now() - this.#typedMs < TYPING_REPEAT_MS;
-      await send({ ticketId: this.ticketId, typing });
+      this.#isWaiting = true;
       await sleep(PAUSE_MS);
+      if (this.#read) {
+        await Promise.race([this.#read, sleep(READ_WAIT_MS)]);
+        await sleep(PAUSE_MS);
+      }
+      this.#isWaiting = false;
+      this.#reportedMs = Date.now();
+      await send(this.current());
     });
+  }
+
+  /** @returns {Presence} */
+  current() {
+    return { ticketId: this.ticketId, typing: this.#typing && Date.now() - this.#typedMs < TYPING_REPEAT_MS };
   }
 
   /** Reports the presence if it has changed. Call it as often as needed. @param {string} ticketId @param {boolean} typing */
@@ -34,11 +51,19 @@ export class PresenceReporter {
     this.ticketId = ticketId;
     this.#typing = typing;
     this.#typedMs = Date.now();
-    if (isChanged || (typing && Date.now() - this.#reportedMs >= TYPING_REPEAT_MS)) this.#refresher.refresh();
+    if (isChanged || (typing && Date.now() - this.#reportedMs >= TYPING_REPEAT_MS)) this.repeat();
   }
 
   /** Reports again, to a new stream or with a new focus. */
   repeat() {
-    this.#refresher.refresh();
+    if (!this.#isWaiting) this.#refresher.refresh();
+  }
+
+  /** Delays the next report until the page shows the result of `read`, which is going to change it. @param {Promise<unknown>} read */
+  waitFor(read) {
+    const settled = Promise.allSettled([this.#read, read]).then(() => {
+      if (this.#read === settled) this.#read = undefined;
+    });
+    this.#read = settled;
   }
 }

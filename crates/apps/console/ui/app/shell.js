@@ -15,6 +15,7 @@ import { onReset, onTopic, startChanges } from "./changes.js";
 import { isPaletteOpen, openPalette, paletteText } from "./commands.js";
 import { t } from "./messages.js";
 import { groupsOf } from "./navigation.js";
+import { useIsOutdated } from "./outdated.js";
 import { startPush } from "./push.js";
 import { navigate, route } from "./router.js";
 import { SCREENS, allowedScreens, homeScreen, loadScreens, modules } from "./screens.js";
@@ -36,6 +37,7 @@ function ConnectionBanner() {
     const timer = setTimeout(() => setRecovered(false), RECOVERED_MS);
     return () => clearTimeout(timer);
   }, [isReconnecting]);
+  const isOutdated = useIsOutdated();
   const site = siteName(connection.endpoint.value?.site) || location.host;
   const lastUpdate = time(connection.lastContactMs, { second: "2-digit" });
   return html`<div class="connection" role="status" aria-label=${t("connection")}>
@@ -49,6 +51,12 @@ function ConnectionBanner() {
       !isReconnecting &&
       html`<div class="banner ok">${icon("circle-check")}
         <p><strong>${t("reconnected", { site })}</strong> ${t("reconnectedText")}</p></div>`
+    }
+    ${
+      isOutdated &&
+      html`<div class="banner accent">${icon("info")}
+        <p class="grow"><strong>${t("outdated")}</strong> ${t("outdatedText")}</p>
+        <button type="button" class="btn small" onClick=${() => location.reload()}>${t("reload")}</button></div>`
     }
   </div>`;
 }
@@ -87,7 +95,7 @@ function Rail({ groups, current }) {
     ${icon(group.icon)}${t(group.name)}${badgeOf(group.screens)}
   </a>`;
   return html`<nav class="rail" aria-label=${t("main")}>
-    <img class="logo" src="/assets/favicon.svg" alt="Antiphon" />
+    <img class="logo" src=${import.meta.resolve("../favicon.svg")} alt="Antiphon" />
     ${groups.map(entry)}
     <${Menu} class="account" label=${t("account", { name })} items=${items}><${Avatar} name=${name} /><//>
   </nav>`;

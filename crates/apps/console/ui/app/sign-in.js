@@ -130,7 +130,7 @@ export function SignInPage() {
       : { href: "/sign-in?forgot", text: t("forgot") };
   return html`<main class="sign-in">
     <div class="card">
-      <img src="/assets/favicon.svg" alt="" width="40" height="40" />
+      <img src=${import.meta.resolve("../favicon.svg")} alt="" width="40" height="40" />
       <h1>${t(token || hasForgotten ? "choosePassword" : isSetup ? "setupTitle" : "signInTitle")}</h1>
       ${content()}
       ${!isSetup && html`<a class="btn ghost" href=${other.href}>${other.text}</a>`}

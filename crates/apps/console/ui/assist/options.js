@@ -1,8 +1,7 @@
 // What the agent can use in each conversation, and whether its replies are translated.
 
+import { useRead } from "../inbox/reads.js";
 import { saved, setSaved } from "../inbox/saved.js";
-import { connection } from "../lib/connection.js";
-import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { signal, useEffect } from "../lib/preact.js";
 
@@ -41,10 +40,7 @@ export function setTranslation(id, choice) {
 /** Loads the options of the open conversation or ticket, and turns translation on if the agent needs it. @param {string} id Empty if there is none. */
 export function useOptions(id) {
   const request = { ...subjectOf(id), language: language.value };
-  const { data, error, reload } = useQuery(
-    async (signal) => (id ? connection.call("AssistService/GetAssistOptions", request, { signal }) : undefined),
-    [request],
-  );
+  const { data, error, reload } = useRead("AssistService/GetAssistOptions", id ? request : undefined);
   useEffect(() => {
     const timer = error && setTimeout(reload, RETRY_MS);
     return () => clearTimeout(timer);
@@ -54,5 +50,5 @@ export function useOptions(id) {
     current.value = { id, options: data };
     const isNeeded = data.needsTranslation && data.features?.translation && !saved(id, "translation");
     if (isNeeded) setTranslation(id, { staff: data.staffLanguage, customer: data.customerLanguage });
-  }, [data]);
+  }, [id, data]);
 }

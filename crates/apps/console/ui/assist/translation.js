@@ -5,6 +5,7 @@ import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
 import { Transcript } from "../components/transcript.js";
 import { languageName } from "../conversations/summary.js";
+import { useReads } from "../inbox/reads.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
@@ -26,12 +27,13 @@ export async function translateReply(request) {
   return translation?.text ?? "";
 }
 
-/** @param {string} conversationId @param {AbortSignal} signal */
-async function loadStored(conversationId, signal) {
+/** @param {typeof connection.call} read @param {string} conversationId @param {AbortSignal} signal */
+async function loadStored(read, conversationId, signal) {
   const load = (/** @type {string} */ pageToken) =>
-    connection.call("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
+    read("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
   let page = await load("");
-  const { translations, enabled } = page;
+  const { enabled } = page;
+  const translations = [...page.translations];
   while (page.nextPageToken) {
     page = await load(page.nextPageToken);
     translations.push(...page.translations);
@@ -68,8 +70,9 @@ function readingsOf(items, translations) {
 
 /** Loads the stored translations, and again after each new item while translation is enabled. @param {string} conversationId @param {api.TranscriptItem[]} items */
 function useStored(conversationId, items) {
+  const { read } = useReads();
   const query = useQuery(
-    async (signal) => (conversationId ? loadStored(conversationId, signal) : undefined),
+    async (signal) => (conversationId ? loadStored(read, conversationId, signal) : undefined),
     [conversationId],
   );
   const count = useRef(items.length);

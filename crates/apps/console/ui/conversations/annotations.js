@@ -5,8 +5,9 @@ import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { dispositionName, settings } from "../inbox/catalog.js";
+import { useRead } from "../inbox/reads.js";
 import { connection, newId } from "../lib/connection.js";
-import { isSendKey, useAction, useQuery } from "../lib/hooks.js";
+import { isSendKey, useAction } from "../lib/hooks.js";
 import { html, useId, useRef } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { LateNotes } from "./outcome.js";
@@ -73,9 +74,8 @@ export function Annotations({ conversation, isMonitored, omitsTags }) {
   const { conversationId, agent, state } = conversation;
   const mayTag =
     hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
-  const load = (/** @type {AbortSignal} */ signal) =>
-    connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId], isMonitored && !hasEnded(conversation) ? POLL_MS : 0);
+  const pollMs = isMonitored && !hasEnded(conversation) ? POLL_MS : 0;
+  const query = useRead("DeskService/GetAnnotations", { conversationId }, pollMs);
   const { disposition = "", summary = "", tags = [], lateNotes = [] } = query.data ?? {};
   const label = dispositionName(disposition);
   return html`${

@@ -10,13 +10,13 @@ import { EarlierConversations } from "../customers/history.js";
 import { Identities } from "../customers/identities.js";
 import { t as customers } from "../customers/messages.js";
 import { Labels, addressText, customFacts, profilePath } from "../customers/summary.js";
-import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
-import { useQuery, useTick } from "../lib/hooks.js";
+import { useTick } from "../lib/hooks.js";
 import { accountName, readable } from "../lib/names.js";
 import { html, signal, useEffect } from "../lib/preact.js";
 import { RegionCard } from "../regions/card.js";
 import { isWebOrApp } from "../inbox/channels.js";
+import { useRead } from "../inbox/reads.js";
 import { unverifiedBadge } from "../inbox/voice/labels.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
 import { CustomerTickets } from "../inbox/ticket/customer.js";
@@ -35,7 +35,7 @@ const VISITOR_DELAY_MS = 3_000;
 const PROFILE_POLL_MS = 15_000;
 
 /** The selected tab, which stays the same from one conversation to the next. */
-const tab = signal("customer");
+export const selectedTab = signal("customer");
 
 /**
  * Says whether the company's backend has signed a visitor in. Other channels get no such claim, because a sender's
@@ -93,9 +93,7 @@ function Identity({ conversation, profile }) {
 /** What the widget reported, or nothing for a conversation from another channel. @param {{conversation: api.ConversationSummary}} props */
 function Visitor({ conversation }) {
   const { conversationId } = conversation;
-  const load = (/** @type {AbortSignal} */ signal) =>
-    connection.call("WidgetService/GetVisitorDetails", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId]);
+  const query = useRead("WidgetService/GetVisitorDetails", { conversationId });
   const mayFollow = !!query.data && !query.data.details && Number(conversation.ageMs) < VISITOR_DELAY_MS;
   useEffect(() => {
     const timer = mayFollow ? setTimeout(query.reload, VISITOR_DELAY_MS) : undefined;
@@ -124,9 +122,8 @@ function Visitor({ conversation }) {
  */
 export function Customer({ conversation, ticketId, isMonitored }) {
   const { conversationId } = conversation;
-  const load = (/** @type {AbortSignal} */ signal) =>
-    connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId], isMonitored && !hasEnded(conversation) ? PROFILE_POLL_MS : 0);
+  const pollMs = isMonitored && !hasEnded(conversation) ? PROFILE_POLL_MS : 0;
+  const query = useRead("CustomerService/GetCustomer", { conversationId }, pollMs);
   const profile = query.data?.customer;
   return html`<${Identity} conversation=${conversation} profile=${profile} />
     <${RegionCard} account=${conversation.account} />
@@ -137,19 +134,19 @@ export function Customer({ conversation, ticketId, isMonitored }) {
         ? html`<${Identities} customer=${profile} conversations=${[conversation]} onChange=${query.reload} />`
         : html`<${Section} title=${customers("identities")}>${sectionBody(query, () => null)}<//>`
     }
-    ${profile && html`<${CrmRecords} customer=${profile} limit=${2} />`}
+    ${profile && query.data?.hasCrm !== false && html`<${CrmRecords} customer=${profile} limit=${2} />`}
     <${Rating} conversation=${conversation} />
     <${Annotations} conversation=${conversation} isMonitored=${isMonitored} omitsTags=${!!ticketId} />
-    ${profile && html`<${EarlierConversations} customer=${profile} current=${conversation} />`}`;
+    ${profile && html`<${EarlierConversations} customer=${profile} current=${conversation} isOnDemand=${!isMonitored} />`}`;
 }
 
 /** @typedef {{id: string, label: string, count?: number, view: import("../lib/preact.js").Children}} Tab */
 
 /** @param {{tabs: [Tab, ...Tab[]]}} props */
 export function DetailsTabs({ tabs }) {
-  const current = tabs.find(({ id }) => id === tab.value) ?? tabs[0];
+  const current = tabs.find(({ id }) => id === selectedTab.value) ?? tabs[0];
   return html`<section class="details" aria-label=${t("details")}>
-    <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
+    <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (selectedTab.value = id)} />
     <div class="scroll" role="tabpanel" tabindex="0" aria-label=${current.label}>${current.view}</div>
   </section>`;
 }

@@ -17,7 +17,7 @@ import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { accountName, agentName, queueName, siteName } from "../lib/names.js";
-import { html, useState } from "../lib/preact.js";
+import { html, signal, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { profilePath } from "./summary.js";
 
@@ -128,11 +128,22 @@ export function HistoryList({ rows, ...context }) {
     ${opened && html`<${PastDialog} ...${context} past=${opened} onClose=${() => setOpened(undefined)} />`}`;
 }
 
+/** True once the user has asked for the earlier conversations, which then stay shown from one thread to the next. */
+const isRequested = signal(false);
+
 /**
- * The latest conversations apart from the current one. `exceptIds` names those of the ticket, if the user has only that open.
- * @param {Context & {exceptIds?: (string | undefined)[]}} props
+ * The latest conversations apart from the current one. `exceptIds` names those of the ticket, if the user has only that
+ * open. Listing them asks every site, so with `isOnDemand` they wait for a click.
+ * @param {Context & {exceptIds?: (string | undefined)[], isOnDemand?: boolean}} props
  */
-export function EarlierConversations({ customer, current, exceptIds = [current?.conversationId] }) {
+export function EarlierConversations({ isOnDemand, ...props }) {
+  if (!isOnDemand || isRequested.value) return html`<${EarlierList} ...${props} />`;
+  const show = html`<button type="button" class="btn small" onClick=${() => (isRequested.value = true)}>${t("showEarlier")}</button>`;
+  return html`<${Section} title=${conversations("earlier")}><p>${show}</p><//>`;
+}
+
+/** @param {Context & {exceptIds?: (string | undefined)[]}} props */
+function EarlierList({ customer, current, exceptIds = [current?.conversationId] }) {
   const query = useHistory(customer);
   const rows = query.data?.conversations.filter(({ conversationId }) => !exceptIds.includes(conversationId)) ?? [];
   const all =

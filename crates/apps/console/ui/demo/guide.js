@@ -79,7 +79,7 @@ function Preferences() {
 /** @param {{hasChat: boolean}} props */
 export function Guide({ hasChat }) {
   return html`<aside class="guide" data-theme="dark" aria-label=${t("guide")}>
-    <p class="row product"><img src="/assets/favicon.svg" alt="" width="28" height="28" /><b>Antiphon</b><span class="badge accent">${t("demo")}</span></p>
+    <p class="row product"><img src=${import.meta.resolve("../favicon.svg")} alt="" width="28" height="28" /><b>Antiphon</b><span class="badge accent">${t("demo")}</span></p>
     <h2>${t("guideTitle")}</h2>
     ${hasChat ? html`<${Steps} />` : html`<${NoDemo} />`}
     <${Preferences} />

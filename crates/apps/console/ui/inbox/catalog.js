@@ -6,6 +6,7 @@ import { readable } from "../lib/names.js";
 import { signal } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
+import { catalog } from "./ticket/data.js";
 
 /** The default codes, which the console translates. */
 const DEFAULT_CODES = [...LISTS["desk.DEFAULT_NOT_READY_REASONS"], ...LISTS["desk.DEFAULT_DISPOSITIONS"]];
@@ -16,13 +17,21 @@ export const macros = signal(/** @type {tickets.Macro[]} */ ([]));
 /** The text with which the user's mails end, once it is loaded. */
 export const signature = signal(/** @type {string | undefined} */ (undefined));
 
-/** Loads the lists again. A failure keeps the old ones. @throws {import("../lib/connect.js").ApiError} */
+/**
+ * Loads the lists and the tickets' settings again. A failure keeps the old ones. A part that the first call lacks is read
+ * by itself.
+ * @throws {import("../lib/connect.js").ApiError}
+ */
 export async function refreshLists() {
+  const parts = await connection.call("InboxPageService/GetInboxSettings", {}, { patienceMs: 0 }).catch(() => {});
+  /** @template {keyof Calls} Method @param {Method} method @param {Calls[Method]["response"] | undefined} response */
+  const read = async (method, response) => response ?? connection.call(method, /** @type {CallRequest<Method>} */ ({}));
   await Promise.all([
-    connection.call("DeskService/GetDeskSettings", {}).then((response) => (settings.value = response.settings)),
-    connection.call("DeskService/ListCannedReplies", {}).then((response) => (cannedReplies.value = response.replies)),
-    connection.call("RuleService/ListMacros", {}).then((response) => (macros.value = response.macros)),
-    connection.call("TicketService/GetSignature", {}).then((response) => (signature.value = response.text)),
+    read("DeskService/GetDeskSettings", parts?.desk).then((response) => (settings.value = response.settings)),
+    read("DeskService/ListCannedReplies", parts?.cannedReplies).then(({ replies }) => (cannedReplies.value = replies)),
+    read("RuleService/ListMacros", parts?.macros).then((response) => (macros.value = response.macros)),
+    read("TicketService/GetSignature", parts?.signature).then(({ text }) => (signature.value = text)),
+    read("TicketService/GetTicketSettings", parts?.tickets).then((response) => (catalog.value = response)),
   ]);
 }
 

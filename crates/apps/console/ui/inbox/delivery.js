@@ -4,11 +4,12 @@ import { externalRoute, routeName } from "../components/delivery.js";
 import { icon } from "../components/icon.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration, number } from "../lib/format.js";
-import { useChange, useQuery, useTick } from "../lib/hooks.js";
+import { useChange, useTick } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
 import { t } from "./channel-messages.js";
 import { accounts, channelName, isOut } from "./channels.js";
+import { useRead } from "./reads.js";
 
 /** @typedef {channels.GetDeliveryResponse} Delivery */
 /** @typedef {import("../lib/hooks.js").Query<Delivery | undefined>} DeliveryQuery */
@@ -23,11 +24,8 @@ const WINDOW_WARN_MS = 3_600_000;
  * @param {Target | undefined} target @param {unknown} version @returns {DeliveryQuery}
  */
 export function useDelivery(target, version) {
-  const query = useQuery(
-    async (signal) => target && connection.call("DeliveryService/GetDelivery", target, { signal }),
-    [target],
-  );
-  useChange(version, query.reload);
+  const query = useRead("DeliveryService/GetDelivery", target);
+  useChange(version, (_, before) => before !== undefined && query.reload());
   useChange(accounts.value.map(({ health }) => health).join(), query.reload);
   return query;
 }

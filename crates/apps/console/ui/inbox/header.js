@@ -22,9 +22,9 @@ import { t } from "./messages.js";
 import { isOpenItem, openNext } from "./paths.js";
 import { procedureAction } from "./procedures.js";
 import { useActions, useShortcuts } from "./shortcuts.js";
-import { pick, setStatus } from "./ticket/actions.js";
-import { changeTicket } from "./ticket/data.js";
-import { askForAssignee, askForCustomer, askForMerge, askForSnooze } from "./ticket/dialogs.js";
+import { pick, setStatus, snooze } from "./ticket/actions.js";
+import { changeInBackground, changeTicket } from "./ticket/data.js";
+import { askForAssignee, askForCustomer, askForMerge } from "./ticket/dialogs.js";
 import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge } from "./ticket/labels.js";
 import { t as tickets } from "./ticket/messages.js";
 import { reportProblem } from "./ticket/related.js";
@@ -113,8 +113,8 @@ function ticketActions(item, ticket, isInChat, run) {
   const { status, assignee, problem } = ticket;
   const mayPick = isWorkable(ticket) && (!assignee || ticket.released) && !isOpen(item.work);
   const change = (/** @type {tickets.TicketStatus} */ next) => run(() => setStatus(item, next));
-  const snooze = () => askForSnooze((untilMs) => setStatus(item, "TICKET_STATUS_SNOOZED", untilMs));
-  const assignToMe = run(() => changeTicket(ticket, { assignee: me().name }));
+  const snoozeTicket = () => snooze(item, ticket);
+  const assignToMe = () => changeInBackground(ticket, { assignee: me().name });
   const markAsSpam = () => askForSpam([ticket], () => isOpenItem(item.id) && openNext());
   const notSpam = run(() => restoreFromSpam([ticket.ticketId]));
   return [
@@ -135,7 +135,13 @@ function ticketActions(item, ticket, isInChat, run) {
         isButton: true,
         onSelect: change("TICKET_STATUS_OPEN"),
       },
-    isActive(ticket) && { label: t("snooze"), icon: "alarm-clock", key: "s", isButton: !isInChat, onSelect: snooze },
+    isActive(ticket) && {
+      label: t("snooze"),
+      icon: "alarm-clock",
+      key: "s",
+      isButton: !isInChat,
+      onSelect: snoozeTicket,
+    },
     isActive(ticket) &&
       status !== "TICKET_STATUS_PENDING" && {
         label: t("waitForCustomer"),

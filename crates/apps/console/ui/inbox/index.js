@@ -23,9 +23,11 @@ import { Views } from "./list/views.js";
 import { t } from "./messages.js";
 import { PaneButton, currentPane } from "./panes.js";
 import { NEW_MAIL, currentView, openId } from "./paths.js";
+import { startRecent } from "./recent.js";
 import { linkTicket, startSaved } from "./saved.js";
 import { Thread } from "./thread.js";
-import { refreshCatalog, refreshNotifications, unreadCount as unreadNotifications } from "./ticket/data.js";
+import { changesSettled, refreshNotifications, unreadCount as unreadNotifications } from "./ticket/data.js";
+import { hasUnsaved } from "./ticket/unsaved.js";
 import { startSoftphone } from "./voice/index.js";
 
 export { Softphone, accountItems, confirmSignOut } from "./voice/index.js";
@@ -44,12 +46,14 @@ export function start() {
   startOutbox();
   startTidying();
   startSoftphone();
-  beforeSignOut.add(logOut);
+  startRecent();
+  beforeSignOut.add(logOut).add(changesSettled);
+  addEventListener("beforeunload", (event) => hasUnsaved() && event.preventDefault());
   if (me().agent && !hasRole("ROLE_SUPERVISOR")) logIn();
   onTopic("INBOX_TOPIC_CONSULTATIONS", loadInvitations);
   onTopic("INBOX_TOPIC_NOTIFICATIONS", refreshNotifications);
   onTopic("INBOX_TOPIC_CHANNELS", () => refreshAccounts());
-  onTopic("INBOX_TOPIC_SETTINGS", () => Promise.all([refreshLists(), refreshCatalog()]));
+  onTopic("INBOX_TOPIC_SETTINGS", refreshLists);
   onTicketUpdates({}, (updates) => {
     for (const { ticketId, ticket } of updates)
       if (ticket && findWork(ticket.conversationId)) linkTicket(ticket.conversationId, ticketId);

@@ -9,6 +9,8 @@ export const NEW_MAIL = "new";
 
 /** The IDs of the list's rows, in order. @type {string[]} */
 let listed = [];
+/** Those of them that may be loaded in advance. @type {string[]} */
+let prefetchable = [];
 /** The rows around the open one, nearest first. They are remembered because the open row can leave the list. */
 let neighbors = { openId: "", ids: /** @type {string[]} */ ([]) };
 
@@ -47,11 +49,18 @@ export function itemPath(id = "") {
   return viewPath(currentView()) + item + location.search;
 }
 
-/** Records the rows that the list shows. @param {string[]} ids */
-export function setListed(ids) {
+/** Records the rows that the list shows. @param {string[]} ids @param {string[]} prefetchableIds */
+export function setListed(ids, prefetchableIds) {
   listed = ids;
+  prefetchable = prefetchableIds;
   const at = ids.findIndex(isOpenItem);
   if (at >= 0) neighbors = { openId: openId() ?? "", ids: [...ids.slice(at + 1), ...ids.slice(0, at).reverse()] };
+}
+
+/** Returns the ticket that follows the open one if it may be loaded in advance, and otherwise an empty string. */
+export function nextTicketId() {
+  const [nextId = ""] = neighbors.openId === openId() ? neighbors.ids : [];
+  return prefetchable.includes(nextId) ? nextId : "";
 }
 
 /** Opens the next or the previous row. @param {1 | -1} step */

@@ -15,7 +15,7 @@ import { hasAdapter } from "../customers/summary.js";
 import { IncidentScripts } from "../incidents/banner.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { html, signal, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
+import { h, html, signal, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
 import { appendToReply, dismiss } from "./agent/actions.js";
 import { Consultations, useConsultations } from "./agent/consult.js";
 import { indicate, sessionError } from "./agent/session.js";
@@ -31,12 +31,15 @@ import { Actions, Title } from "./header.js";
 import { invitations, isConsultation, markMentionRead } from "./invitations.js";
 import { t } from "./messages.js";
 import { isConversationId, itemPath } from "./paths.js";
+import { ThreadResponses } from "./reads.js";
+import { useThread } from "./recent.js";
 import { hasDraft, hasOutcome, linkTicket, mergeDrafts, saved, setSaved } from "./saved.js";
 import { isMissing, markRead, notifications } from "./ticket/data.js";
 import { TicketDetails } from "./ticket/details.js";
 import { isActive, isMerged } from "./ticket/labels.js";
 import { t as tickets } from "./ticket/messages.js";
 import { useTicketPage } from "./ticket/page.js";
+import { withUnsaved } from "./ticket/unsaved.js";
 import { Timeline } from "./timeline/index.js";
 import { mergeRows } from "./timeline/rows.js";
 import { OwedCallback, PausedWork } from "./voice/cards.js";
@@ -166,8 +169,11 @@ function Footer(props) {
   </p>`;
 }
 
-/** Returns where replies go, whether the customer is there to read them, and the actions that change the channel. @param {Item} item */
-function useChannel(item) {
+/**
+ * Returns where replies go, whether the customer is there to read them, and the actions that change the channel.
+ * @param {Item} item @param {boolean} isLoading True until it is known whether there is a ticket.
+ */
+function useChannel(item, isLoading) {
   const { ticket, work, page } = item;
   const [dialog, setDialog] = useState("");
   const summary = isOpen(work) ? work?.summary : undefined;
@@ -175,7 +181,8 @@ function useChannel(item) {
   const isWritten = !isPhoneItem(item);
   const target = ticket ? { ticketId: ticket.ticketId } : { conversationId: work?.id };
   const isAway = summary ? summary.asynchronous : !ticket?.live;
-  const query = useDelivery(isWritten && customer && (isAway || ticket?.channelName) ? target : undefined, page);
+  const hasDelivery = !isLoading && isWritten && customer && (isAway || ticket?.channelName);
+  const query = useDelivery(hasDelivery ? target : undefined, page);
   const delivery = query.data;
   const isExternal = delivery ? !!externalRoute(delivery) : !!ticket?.channelName || hasAdapter(account);
   const mayLink = isAway && !isMailbox(account) && !!(summary || ticket?.conversationId);
@@ -196,14 +203,14 @@ function useChannel(item) {
   };
 }
 
-/** @param {{item: Item, query: PageQuery}} props */
-function Panes({ item, query }) {
+/** @param {{item: Item, query: PageQuery, articleCount?: number}} props */
+function Panes({ item, query, articleCount }) {
   const { id, page, ticket, work } = item;
   // A narrow window has no room for the details next to the timeline, so a button shows them.
   const showsDetails = route.value.pane === "details";
   const own = isOpen(work) ? work : undefined;
   const consultations = useConsultations(own);
-  const channel = useChannel(item);
+  const channel = useChannel(item, !page && !query.error);
   const rows = useMemo(() => mergeRows(page, work), [page, work?.id, work?.items, work?.notes]);
   useReadMarks(item);
   useMergedDrafts(item);
@@ -242,14 +249,14 @@ function Panes({ item, query }) {
       <${Footer} item=${item} medium=${medium} canReply=${mayReply} delivery=${channel.query.data} isConsulting=${consultations.open.length > 0} />
       ${channel.dialog}
     </section>
-    <div class="details-pane ${showsDetails ? "shown" : ""}"><${TicketDetails} item=${item} rows=${rows} onInsert=${insert} /></div>`;
+    <div class="details-pane ${showsDetails ? "shown" : ""}"><${TicketDetails} item=${item} rows=${rows} articleCount=${articleCount} onInsert=${insert} /></div>`;
 }
 
-/** @param {{id: string}} props The ID of a ticket or of a conversation. */
-export function Thread({ id }) {
+/** @param {{id: string, articleCount?: number}} props */
+function Content({ id, articleCount }) {
   const query = useTicketPage(id);
   const page = query.data;
-  const ticket = page?.ticket;
+  const ticket = page && withUnsaved(page.ticket);
   const work = workIn(id, ticket);
   useLayoutEffect(() => {
     if (ticket && isConversationId(id)) linkTicket(id, ticket.ticketId);
@@ -260,7 +267,8 @@ export function Thread({ id }) {
     (invitation) => invitation.conversationId === id && (isConsultation(invitation) || ticket?.conversationId === id),
   );
   const isSessionKnown = !me().agent || missingCells.value || sessionError.value;
-  if (work || (ticket && !isInvited)) return html`<${Panes} item=${{ id, page, ticket, work }} query=${query} />`;
+  if (work || (ticket && !isInvited))
+    return html`<${Panes} item=${{ id, page, ticket, work }} query=${query} articleCount=${articleCount} />`;
   if (isConversationId(id) && (isInvited || query.error))
     return isSessionKnown
       ? html`<${ObservedConversation} id=${id} />`
@@ -270,4 +278,14 @@ export function Thread({ id }) {
       ? html`<${Empty} icon="search" tone="neutral" title=${tickets("notFound")} text=${tickets("notFoundText")} />`
       : whenLoaded(query, () => null)
   }</div>`;
+}
+
+/** @param {{id: string}} props The ID of a ticket or of a conversation. */
+export function Thread({ id }) {
+  const { responses, articleCount } = useThread(id);
+  return h(
+    ThreadResponses.Provider,
+    { value: responses },
+    html`<${Content} id=${id} articleCount=${articleCount.value} />`,
+  );
 }

@@ -10,10 +10,10 @@ import { excerpt } from "../inbox/agent/work.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
-import { html, useRef, useState } from "../lib/preact.js";
+import { html, signal, useRef, useState } from "../lib/preact.js";
 import { articleLanguage, startArticle } from "./draft.js";
 import { t } from "./messages.js";
-import { SearchField, pathOf, useSearch, visibilityBadge } from "./parts.js";
+import { SearchField, pathOf, useSearch, useTypedQuery, visibilityBadge } from "./parts.js";
 
 /**
  * What the customer and staff have written to each other. `conversationId` is set if the user handles a conversation.
@@ -28,10 +28,27 @@ const RESULTS_MAX = 10;
 /** Fits a title, and a sample question in any script. */
 const QUESTION_LENGTH_MAX = 160;
 
-/** Returns the suggestions for the customer's latest messages. @param {Exchange} exchange */
-export function useSuggestedArticles({ conversationId, language, questions }) {
+/** True if a search asks a language model. It is then too slow to be part of opening a thread. */
+export const searchUsesModel = signal(false);
+
+/**
+ * Returns the suggestions for the customer's latest messages. While they are not shown, the thread has their number,
+ * and nothing is searched.
+ * @param {Exchange} exchange @param {boolean} isShown
+ */
+export function useSuggestedArticles({ conversationId, language, questions }, isShown) {
   const query = excerpt(questions.slice(-MESSAGES_USED).reverse().join("\n").trim(), QUERY_LENGTH_MAX);
-  const search = useSearch({ query, language, conversationId, limit: SUGGESTIONS_MAX });
+  const isWanted = isShown || searchUsesModel.value;
+  const request = { query, language, conversationId, limit: SUGGESTIONS_MAX };
+  const search = useTypedQuery(
+    async (signal) => {
+      if (!query || !isWanted) return undefined;
+      const { hits, semantic } = await connection.call("KnowledgeService/SearchArticles", request, { signal });
+      searchUsesModel.value = semantic;
+      return hits;
+    },
+    [request, isWanted],
+  );
   return query ? search : { ...search, data: [] };
 }
 

@@ -22,6 +22,7 @@ const PACKAGES = {
   DeskService: "desk",
   EventService: "webhooks",
   HotlineService: "hotline",
+  InboxPageService: "console",
   InboxService: "tickets",
   IncidentService: "incidents",
   KeyService: "keys",
@@ -53,6 +54,7 @@ const PACKAGES = {
 const END_STREAM = 2;
 /** The size of an envelope's flags and length. */
 const HEADER_BYTES = 5;
+const SESSION_HEADER = "antiphon-session";
 
 /** A failed call. `reason` is an `ErrorReason` without its prefix, or `NETWORK` if the node did not answer. */
 export class ApiError extends Error {
@@ -63,6 +65,32 @@ export class ApiError extends Error {
     this.metadata = body.metadata ?? {};
     this.retryAfterMs = body.retryAfterMs ?? 0;
     this.customerText = body.customerText ?? "";
+  }
+}
+
+/**
+ * What a client has written and read, from the session tokens of its responses. With it, any node
+ * answers reads from its own replica.
+ */
+export class Session {
+  #era = "";
+  /** The position of each Raft group. @type {Map<string, number>} */
+  #positions = new Map();
+
+  /** Adds a response's token. One of another era replaces what is known. @param {string | null} token */
+  merge(token) {
+    if (!token) return;
+    const [era = "", ...positions] = token.split(";");
+    if (era !== this.#era) this.#positions.clear();
+    this.#era = era;
+    for (const [group = "", position] of positions.map((text) => text.split("="))) {
+      this.#positions.set(group, Math.max(Number(position), this.#positions.get(group) ?? 0));
+    }
+  }
+
+  /** The token to send, or an empty string before the first response. */
+  get token() {
+    return [this.#era, ...Array.from(this.#positions, ([group, position]) => `${group}=${position}`)].join(";");
   }
 }
 
@@ -92,21 +120,26 @@ async function failure(response) {
 /**
  * Makes one unary call.
  * @param {string} url @param {string} method @param {unknown} request
- * @param {{token: string, timeoutMs: number, signal?: AbortSignal, keepalive?: boolean}} options
+ * @param {{token: string, timeoutMs: number, signal?: AbortSignal, keepalive?: boolean, session?: Session}} options
  * @returns {Promise<any>}
  */
-export async function unary(url, method, request, { token, timeoutMs, signal, keepalive }) {
+export async function unary(url, method, request, { token, timeoutMs, signal, keepalive, session }) {
   // In Node 20, an `AbortSignal.timeout` inside `AbortSignal.any` can be garbage-collected before it fires.
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
   try {
     const response = await fetch(url + methodPath(method), {
       method: "POST",
-      headers: { ...headers("application/json", token), "connect-timeout-ms": String(timeoutMs) },
+      headers: {
+        ...headers("application/json", token),
+        "connect-timeout-ms": String(timeoutMs),
+        ...(session?.token && { [SESSION_HEADER]: session.token }),
+      },
       body: JSON.stringify(request),
       keepalive,
       signal: signal ? AbortSignal.any([signal, timeout.signal]) : timeout.signal,
     });
+    session?.merge(response.headers.get(SESSION_HEADER));
     if (!response.ok) throw await failure(response);
     return await response.json();
   } finally {

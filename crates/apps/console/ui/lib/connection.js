@@ -5,7 +5,7 @@
 // Invariant: a retry sends the same request, so its request ID makes it take effect only once.
 
 import { computed, signal } from "../vendor/signals-core.js";
-import { ApiError, serverStream, toApiError, unary } from "./connect.js";
+import { ApiError, Session, serverStream, toApiError, unary } from "./connect.js";
 
 /** The reasons for which another site may succeed. */
 const FAILOVER_REASONS = new Set([
@@ -70,6 +70,8 @@ export class Connection {
   clockOffsetMs = 0;
   /** A method that the page calls every few seconds anyway. While it is answered, it replaces the probes. */
   heartbeatMethod = "";
+  /** Lets a node answer reads from its replica. Without it, they are linearizable. @type {Session | undefined} */
+  session = new Session();
 
   #heartbeatMs = 0;
   #seeds;
@@ -151,7 +153,7 @@ export class Connection {
   async call(method, request, options = {}) {
     const { signal, keepalive, timeoutMs = ATTEMPT_MS } = options;
     const response = await this.retry(
-      (url, token) => unary(url, method, request, { token, timeoutMs, signal, keepalive }),
+      (url, token) => unary(url, method, request, { token, timeoutMs, signal, keepalive, session: this.session }),
       options,
     );
     if (method === this.heartbeatMethod) {

@@ -34,7 +34,7 @@ const pageOrigin = new Connection([""]);
 /** @param {string} name @param {number} [patienceMs] */
 function fetchLocale(name, patienceMs) {
   async function send() {
-    const response = await fetch(`/assets/locales/${name}.json`);
+    const response = await fetch(import.meta.resolve(`../locales/${name}.json`));
     if (response.ok) return response.json();
     const message = `cannot load ${response.url}: HTTP ${response.status}`;
     throw new ApiError({ reason: response.status === 404 ? "NOT_FOUND" : "NETWORK", message });

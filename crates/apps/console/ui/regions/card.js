@@ -2,9 +2,10 @@
 
 import { fact, localTime } from "../conversations/facts.js";
 import { Section } from "../conversations/section.js";
+import { useRead } from "../inbox/reads.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
 import { connection } from "../lib/connection.js";
-import { useChange, useQuery, useTick } from "../lib/hooks.js";
+import { useChange, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 
@@ -22,9 +23,7 @@ function dateIn(timeZone) {
  * @param {{account: string}} props
  */
 export function RegionCard({ account }) {
-  const load = async (/** @type {AbortSignal} */ signal) =>
-    account ? connection.call("RegionService/GetRegionCard", { account }, { signal }) : undefined;
-  const query = useQuery(load, [account]);
+  const query = useRead("RegionService/GetRegionCard", account ? { account } : undefined);
   const card = query.data?.card;
   // A holiday can start or end during a conversation.
   useChange(card && dateIn(card.timeZone), (_, before) => before && query.reload());

@@ -29,7 +29,7 @@ export const preChat = signal(/** @type {typeof import("./pre-chat/fields.js") |
 export async function loadExtras() {
   const link = Object.assign(document.createElement("link"), {
     rel: "stylesheet",
-    href: "/assets/widget/extras/extras.css",
+    href: import.meta.resolve("./extras/extras.css"),
   });
   const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
   document.head.append(link);

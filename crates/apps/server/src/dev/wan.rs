@@ -17,31 +17,28 @@ use platform::{BoxConn, Env, Executor, Listener, Network, mailbox};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, duplex, split};
 use tokio::time::Instant;
 
-use crate::TimingProfile;
+/// Each pair of sites with its round-trip time in milliseconds.
+pub type RoundTrips = [(&'static str, &'static str, u64); 3];
 
 /// Round-trip times in milliseconds between the sites of `dev --wan`: Shanghai, Frankfurt and
 /// Virginia.
-const ROUND_TRIPS_MS: [(&str, &str, u64); 3] =
+pub(super) const ROUND_TRIPS_MS: RoundTrips =
     [("sha", "fra", 220), ("sha", "iad", 220), ("fra", "iad", 90)];
-/// The longest round-trip time, in milliseconds, that the `regional` set of Raft timeouts supports.
-const REGIONAL_MS_MAX: u64 = 60;
 /// Maximum number of bytes read per chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than is in flight
 /// at a round-trip time of 250 ms.
 const CHUNKS_MAX: usize = 1_024;
 
-/// Returns the timing profile that suits the simulated round-trip times.
-pub(super) fn profile() -> TimingProfile {
-    let longest = ROUND_TRIPS_MS.iter().map(|(_, _, ms)| *ms).max().unwrap_or(0);
-    if longest > REGIONAL_MS_MAX { TimingProfile::Global } else { TimingProfile::Regional }
-}
-
 /// Returns the one-way delay between two sites.
 #[must_use]
 pub fn one_way(from: &str, to: &str) -> Duration {
+    delay_of(&ROUND_TRIPS_MS, from, to)
+}
+
+fn delay_of(round_trips: &RoundTrips, from: &str, to: &str) -> Duration {
     let pair = |(a, b, _): &&(&str, &str, u64)| (*a, *b) == (from, to) || (*b, *a) == (from, to);
-    let round_trip = ROUND_TRIPS_MS.iter().find(pair).map_or(0, |(_, _, ms)| *ms);
+    let round_trip = round_trips.iter().find(pair).map_or(0, |(_, _, ms)| *ms);
     Duration::from_millis(round_trip / 2)
 }
 
@@ -49,7 +46,8 @@ pub fn one_way(from: &str, to: &str) -> Duration {
 /// map.
 #[derive(Clone, Default)]
 pub struct WanLinks {
-    delayed: bool,
+    /// `None` without any delay.
+    round_trips: Option<RoundTrips>,
     ports: Arc<Mutex<BTreeMap<u16, String>>>,
 }
 
@@ -57,16 +55,21 @@ impl WanLinks {
     /// Creates links with realistic latency if `delayed` is true, and without any otherwise.
     #[must_use]
     pub fn new(delayed: bool) -> Self {
-        Self { delayed, ports: Arc::default() }
+        Self::with_round_trips(delayed.then_some(ROUND_TRIPS_MS))
+    }
+
+    pub(super) fn with_round_trips(round_trips: Option<RoundTrips>) -> Self {
+        Self { round_trips, ports: Arc::default() }
     }
 
     /// Wraps the network of `env` with the latency that a node at `site` sees.
     #[must_use]
     pub fn wrap(&self, env: &Env, site: &str) -> Arc<dyn Network> {
-        if !self.delayed {
+        let Some(round_trips) = self.round_trips else {
             return env.network.clone();
-        }
+        };
         Arc::new(DelayedNetwork {
+            round_trips,
             inner: env.network.clone(),
             site: site.to_owned(),
             ports: self.ports.clone(),
@@ -76,6 +79,7 @@ impl WanLinks {
 }
 
 struct DelayedNetwork {
+    round_trips: RoundTrips,
     inner: Arc<dyn Network>,
     site: String,
     ports: Arc<Mutex<BTreeMap<u16, String>>>,
@@ -101,20 +105,25 @@ impl Network for DelayedNetwork {
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
         let port = addr.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
         let to = port.and_then(|port| self.ports.lock().get(&port).cloned());
-        let delay = to.map_or(Duration::ZERO, |to| one_way(&self.site, &to));
+        let delay = to.map_or(Duration::ZERO, |to| delay_of(&self.round_trips, &self.site, &to));
         // The TCP handshake takes one round trip.
         tokio::time::sleep(delay * 2).await;
         let far = self.inner.dial(addr).await?;
-        if delay.is_zero() {
-            return Ok(far);
-        }
-        let (near, inside) = duplex(CHUNK_BYTES);
-        let (from_near, to_near) = split(inside);
-        let (from_far, to_far) = split(far);
-        copy_delayed(&self.executor, from_near, to_far, delay);
-        copy_delayed(&self.executor, from_far, to_near, delay);
-        Ok(Box::new(near))
+        Ok(delayed(&self.executor, far, delay))
     }
+}
+
+/// Returns a connection that reaches `far` with `delay` in each direction.
+pub fn delayed(executor: &Executor, far: BoxConn, delay: Duration) -> BoxConn {
+    if delay.is_zero() {
+        return far;
+    }
+    let (near, inside) = duplex(CHUNK_BYTES);
+    let (from_near, to_near) = split(inside);
+    let (from_far, to_far) = split(far);
+    copy_delayed(executor, from_near, to_far, delay);
+    copy_delayed(executor, from_far, to_near, delay);
+    Box::new(near)
 }
 
 /// Copies one direction of a connection, delaying each chunk and the end of the stream by `delay`.
@@ -195,8 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn wan_latencies_need_global_profile() {
-        assert_eq!(profile(), TimingProfile::Global);
+    fn delay_is_half_of_the_round_trip_in_both_directions() {
         assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
         assert_eq!(one_way("fra", "fra"), Duration::ZERO);
     }

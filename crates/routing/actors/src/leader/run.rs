@@ -194,7 +194,7 @@ impl<'a> LeaderTerm<'a> {
         self.read_registry();
         let mut applied = self.deps.core.view.applied();
         let mut config_watch = self.deps.routing_config.clone();
-        let mut round_at = Instant::now() + Duration::from_millis(ROUND_MS);
+        let mut round_at = self.next_round();
         let mut last_round_at = Instant::now();
         loop {
             let inputs = self.read_inputs(&mut config_watch);
@@ -224,12 +224,16 @@ impl<'a> LeaderTerm<'a> {
                         if self.is_quorum_restored() && !self.resume(leadership).await {
                             return;
                         }
-                        round_at = Instant::now() + Duration::from_millis(ROUND_MS);
+                        round_at = self.next_round();
                         self.run_round();
                     }
                 }
             }
         }
+    }
+
+    fn next_round(&self) -> Instant {
+        self.deps.core.env.timer_clock.next_poll(Duration::from_millis(ROUND_MS))
     }
 
     /// Commits the first entry of a new term (the barrier) and starts serving. Returns false if the
@@ -624,6 +628,8 @@ fn customer_disconnected(conversation: ConversationId) -> Command {
 
 /// Resolves when the applied index has changed, but not before `poll_at`.
 async fn changed_after(applied: &mut watch::Receiver<u64>, poll_at: Instant) {
+    // An idle cell needs no timer. The clone leaves the change unseen, in case this is canceled.
+    platform::changed(&mut applied.clone()).await;
     sleep_until(poll_at).await;
     platform::changed(applied).await;
 }

@@ -28,6 +28,8 @@ use crate::stored::StoredEntry;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a stalled disk may delay the caller. The entry stays queued.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The part of the buffer that is left for the reads that have begun, and for changes.
+const ROOM_MARGIN_BYTES: u64 = PENDING_BYTES_MAX / 16;
 /// How often the number of suppressed refusals is recorded.
 pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(600);
 /// The action of the entry that counts suppressed refusals.
@@ -92,6 +94,10 @@ impl AuditLog for Log {
         let mut written = self.written.subscribe();
         let durable = written.wait_for(|written| *written >= sequence);
         drop(timeout(WRITE_TIMEOUT, durable).await);
+    }
+
+    fn has_room(&self) -> bool {
+        self.pending.lock().bytes + ROOM_MARGIN_BYTES <= PENDING_BYTES_MAX
     }
 
     fn attachment(&self, event: &AuditEvent) -> Vec<u8> {
@@ -248,7 +254,11 @@ impl Log {
     }
 
     /// Commits a batch, and returns the number of entries that left the queue.
-    async fn commit(&self, group: u32, transaction: Transaction, sequences: Vec<u64>) -> usize {
+    async fn commit(&self, group: u32, mut transaction: Transaction, sequences: Vec<u64>) -> usize {
+        // The entries are on this node's disk meanwhile.
+        if sequences.len() < BATCH_MAX {
+            transaction.may_wait();
+        }
         let is_committed = match group {
             AuditEvent::ANY_CELL => placement::commit_to_any_cell(&self.store, transaction).await,
             cell => placement::commit(&self.store, cell, transaction).await,

@@ -102,7 +102,7 @@ pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
                 biased;
                 () = auth.context.stop.cancelled() => return,
                 () = platform::changed(&mut revisions) => {}
-                () = tokio::time::sleep(KEYRING_POLL) => {}
+                () = auth.context.env.timer_clock.wait_for_poll(KEYRING_POLL) => {}
             }
             let records = auth.context.store.local_control().0;
             let key = auth.context.keyring.active();

@@ -173,6 +173,25 @@ impl service_kit::Files for World {
         Ok(api::Attachment { id, ..Default::default() })
     }
 
+    fn small_mail(&self, _: &str, bytes: &Bytes) -> Option<service_kit::SmallFile> {
+        let id = service_kit::short_hash(&[&String::from_utf8_lossy(bytes)]);
+        let attachment = api::Attachment { id, ..Default::default() };
+        let is_small = !bytes.is_empty() && self.file_refusal.lock().is_none();
+        is_small.then(|| service_kit::SmallFile { attachment, bytes: bytes.clone() })
+    }
+
+    async fn add_small(
+        &self,
+        _: &mut service_kit::Transaction,
+        _: u32,
+        _: &Address,
+        file: &service_kit::SmallFile,
+        _: &str,
+    ) -> Result<(), Refusal> {
+        self.mail_files.lock().insert(file.attachment.id.clone(), file.bytes.clone());
+        Ok(())
+    }
+
     async fn get(&self, _: &Address, id: &str) -> Result<(api::Attachment, Bytes), Refusal> {
         let bytes = self.mail_files.lock().get(id).cloned();
         Ok((api::Attachment::default(), bytes.unwrap_or_default()))
@@ -367,10 +386,10 @@ impl World {
 
     async fn attach(&self, cell: u32, call: &ForwardCall) -> Result<(), Refusal> {
         if call.attached_txn.is_empty() {
-            self.memory.get().unwrap().commit(cell, Default::default()).await?.ok();
+            self.memory.get().unwrap().commit(cell, Default::default(), false).await?.ok();
         } else {
             let txn = self.memory.get().unwrap().decode_txn(&call.attached_txn).unwrap();
-            let result = self.memory.get().unwrap().commit(cell, txn).await?;
+            let result = self.memory.get().unwrap().commit(cell, txn, false).await?;
             result.map_err(|error| requests::errors::txn_refusal(&error))?;
         }
         Ok(())

@@ -309,7 +309,7 @@ impl Service {
         if let Some(file) = held.file.clone() {
             self.add_late_file(cell, held, incoming, file).await?;
         }
-        self.deliver(incoming, thread.as_ref()).await
+        self.deliver(incoming, thread.as_ref(), &[]).await
     }
 
     /// Stores a held file and adds it to its message, or adds why it will never come.

@@ -19,8 +19,8 @@ use requests::errors::{
 };
 use requests::{normalize, validate};
 use service_kit::{
-    Channels as _, Envelope, Headroom, Thread, Transaction, UnverifiedAccess, locate_conversation,
-    not_allowed,
+    CONTROL_GROUP, Channels as _, Envelope, Headroom, SmallFile, Thread, Transaction,
+    UnverifiedAccess, locate_conversation, not_allowed,
 };
 
 use crate::screening::Screening;
@@ -79,6 +79,7 @@ fn into_lanes(events: Vec<Event>, form_senders: &[String]) -> Vec<Vec<Event>> {
 struct Arrival<'a> {
     incoming: &'a Incoming,
     thread: Option<&'a Thread>,
+    bodies: &'a [SmallFile],
     envelope: Envelope,
     /// When the sender last wrote, in Unix milliseconds.
     contact_ms: u64,
@@ -110,7 +111,9 @@ impl Service {
     /// Stores events in order. One that can be neither stored nor held stops the later ones.
     async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
         for event in events {
-            let stored = match Box::pin(self.accept_event(account, event)).await {
+            let accepting = Box::pin(self.accept_event(account, event));
+            let cell = self.account_cell(account).unwrap_or(CONTROL_GROUP);
+            let stored = match self.context.store.as_leader("inbound", cell, accepting).await {
                 Err(refused) if refused == no_room() && self.is_mailbox(account) => {
                     Box::pin(self.leave_in_mailbox(account)).await
                 }
@@ -193,29 +196,63 @@ impl Service {
             return Box::pin(self.suspend_screened(incoming, message, original, cause, reason))
                 .await;
         }
-        self.store_files(&mut incoming, message).await?;
-        let reason = match ahead {
-            Some(earlier) => earlier.reason,
-            None => {
-                let delivered = match placed {
-                    Ok(thread) => self.deliver(&incoming, thread.as_ref()).await,
-                    Err(refused) => Err(refused),
-                };
-                match delivered {
-                    Ok(()) => {
+        let reason = match (ahead, placed) {
+            (None, Ok(thread)) => {
+                match self.store_and_deliver(&mut incoming, message, thread.as_ref()).await? {
+                    None => {
                         self.metrics.count_inbound(&account, "accepted");
                         return Ok(());
                     }
-                    Err(refused) if is_undeliverable(&refused) => {
+                    Some(refused) if is_undeliverable(&refused) => {
                         return self.suspend_incoming(&incoming, &refused.message).await;
                     }
-                    Err(refused) => refused.message,
+                    Some(refused) => refused.message,
                 }
+            }
+            (Some(earlier), _) => {
+                self.store_files(&mut incoming, message).await?;
+                earlier.reason
+            }
+            (None, Err(refused)) => {
+                self.store_files(&mut incoming, message).await?;
+                if is_undeliverable(&refused) {
+                    return self.suspend_incoming(&incoming, &refused.message).await;
+                }
+                refused.message
             }
         };
         self.hold_message(&incoming, &reason).await?;
         self.metrics.count_inbound(&account, "held");
         Ok(())
+    }
+
+    /// Stores a message's files, and delivers it. Returns the refusal of the delivery, if any.
+    ///
+    /// # Errors
+    /// Fails if a file can be neither stored nor held.
+    async fn store_and_deliver(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+        thread: Option<&Thread>,
+    ) -> Result<Option<Refusal>, Refusal> {
+        let small =
+            if incoming.is_automatic { None } else { self.name_small_bodies(incoming, message) };
+        let Some(bodies) = small else {
+            self.store_files(incoming, message).await?;
+            return Ok(self.deliver(incoming, thread, &[]).await.err());
+        };
+        self.store_attachments(incoming, message).await?;
+        let Err(refused) = self.deliver(incoming, thread, &bodies).await else {
+            return Ok(None);
+        };
+        // The bodies of a mail that waits must not take the record store's room.
+        self.store_bodies(incoming, message).await?;
+        if refused.reason() == ErrorReason::Conflict {
+            // Another mail of the same sender has the same body.
+            return Ok(self.deliver(incoming, thread, &[]).await.err());
+        }
+        Ok(Some(refused))
     }
 
     /// Returns true if a message has been delivered before.
@@ -234,7 +271,8 @@ impl Service {
         self.commit(self.cell_of(&incoming.identity())?, writes).await.map(drop)
     }
 
-    /// Adds a message to the ticket that [`Self::place`] has found, or starts one with it.
+    /// Adds a message to the ticket that [`Self::place`] has found, or starts one with it. Its small
+    /// `bodies` commit with it, unless it is automatic.
     ///
     /// # Errors
     /// Returns `NOT_ALLOWED` for an automatic mail that has no ticket.
@@ -242,6 +280,7 @@ impl Service {
         &self,
         incoming: &Incoming,
         thread: Option<&Thread>,
+        bodies: &[SmallFile],
     ) -> Result<(), Refusal> {
         // An automatic mail without a ticket is suspended, so it must not displace another copy.
         let is_deliverable = thread.is_some() || !incoming.is_automatic;
@@ -250,7 +289,7 @@ impl Service {
         }
         let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
         let contact_ms = self.last_contact_ms(incoming, thread).await;
-        let arrival = Arrival { incoming, thread, envelope, contact_ms };
+        let arrival = Arrival { incoming, thread, bodies, envelope, contact_ms };
         let asks_nothing = incoming.is_automatic
             || matches!(incoming.relation(), RelationKind::Deletion | RelationKind::Reaction);
         let mut cell = None;
@@ -301,7 +340,7 @@ impl Service {
             ..SendRequest::default()
         };
         let (cell, id) = locate_conversation(id)?;
-        let mut records = self.records_of(arrival, cell, Headroom::Upkeep)?;
+        let mut records = self.records_of(arrival, cell, Headroom::Upkeep).await?;
         let mut for_spool = None;
         if !self.is_proven(incoming) {
             records.put(&UnverifiedAccess::of_conversation(&self.context, &id));
@@ -357,7 +396,7 @@ impl Service {
         if validate::name_or_empty("language", &request.language).is_err() {
             request.language.clear();
         }
-        let records = self.records_of(arrival, cell, Headroom::Traffic)?;
+        let records = self.records_of(arrival, cell, Headroom::Traffic).await?;
         self.submit(&request, None, incoming, cell, records).await.map(|()| cell)
     }
 
@@ -432,7 +471,7 @@ impl Service {
     }
 
     /// Returns the writes that commit with a message in `cell`.
-    fn records_of(
+    async fn records_of(
         &self,
         arrival: &Arrival<'_>,
         cell: u32,
@@ -442,6 +481,10 @@ impl Service {
         let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
         writes.create(&DedupMarker { id: incoming.id.clone(), wall_ms });
+        for body in arrival.bodies {
+            let files = self.context.links.files.get()?;
+            files.add_small(&mut writes, cell, &incoming.owner(), body, "").await?;
+        }
         let tickets = self.context.links.tickets.get()?;
         tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
         for thread in mail_threads(incoming, arrival.thread, || self.own_addresses(), wall_ms) {

@@ -10,7 +10,7 @@ use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use requests::errors::{is_leader_unavailable, is_transient};
 use requests::limits::SHORT_BYTES_MAX;
-use service_kit::{Address, RetryPolicy, truncate};
+use service_kit::{Address, RetryPolicy, SmallFile, truncate};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::compose::KEPT_BYTES_MAX;
@@ -27,6 +27,7 @@ const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPTS: RetryPolicy = RetryPolicy::fixed(500).with_attempts(3);
 pub(crate) const NOT_DOWNLOADED: &str = "the provider does not return a file";
 pub(crate) const ORIGINAL_NAME: &str = "mail.eml";
+const HTML_NAME: &str = "mail.html";
 
 /// A file of a message that has just arrived.
 pub(crate) struct NewFile<'a> {
@@ -91,6 +92,33 @@ impl Service {
         message: &InboundMessage,
     ) -> Result<(), Refusal> {
         self.store_bodies(incoming, message).await?;
+        self.store_attachments(incoming, message).await
+    }
+
+    /// Returns a mail's bodies if all are small enough to commit with it, and names them in
+    /// `incoming`. Otherwise, or if it is not delivered, it needs [`Self::store_bodies`].
+    pub(crate) fn name_small_bodies(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+    ) -> Option<Vec<SmallFile>> {
+        let files = self.context.links.files.get().ok()?;
+        let [original, html, _] = bodies(message);
+        let original = files.small_mail(ORIGINAL_NAME, &original)?;
+        let html = if html.is_empty() { None } else { Some(files.small_mail(HTML_NAME, &html)?) };
+        let reference = |small: &SmallFile| FileReference::new(small.attachment.clone(), "");
+        let mail = incoming.mail.as_mut()?;
+        mail.original = Some(reference(&original));
+        mail.html = html.as_ref().map(reference);
+        Some([original].into_iter().chain(html).collect())
+    }
+
+    /// Like [`Self::store_files`], without the bodies.
+    pub(crate) async fn store_attachments(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+    ) -> Result<(), Refusal> {
         let deadline = Instant::now() + DOWNLOADS_TIMEOUT;
         let files_reference = message.files_reference.as_str();
         for (index, file) in message.files.iter().enumerate().take(FILES_MAX) {
@@ -106,7 +134,8 @@ impl Service {
         Ok(())
     }
 
-    async fn store_bodies(
+    /// Like [`Self::store_files`], without the attachments.
+    pub(crate) async fn store_bodies(
         &self,
         incoming: &mut Incoming,
         message: &InboundMessage,
@@ -115,7 +144,7 @@ impl Service {
         let [original, html, text] = bodies(message);
         let (original, html, text) = futures::try_join!(
             self.store_body(&owner, ORIGINAL_NAME, original),
-            self.store_body(&owner, "mail.html", html),
+            self.store_body(&owner, HTML_NAME, html),
             self.store_body(&owner, "message.txt", text),
         )?;
         // An original that follows later has the HTML too.

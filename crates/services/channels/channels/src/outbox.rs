@@ -205,6 +205,10 @@ impl Timer for OutboxTimer {
         OutboxTask::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     fn horizon_ms(&self) -> Option<u64> {
         Some(WAKE_MS_MAX)
     }
@@ -230,16 +234,21 @@ impl Timer for OutboxTimer {
             is_ticket: due.value.is_ticket,
             ..OutboxTask::default()
         };
-        let mut run =
-            Run { service, cell, decision: RouteDecision::default(), waits: BTreeMap::new(), next };
-        run.execute().await?;
         // If the record has changed, there is new work and the timer fires again.
-        let mut writes = Transaction::default();
-        match run.next.due_wall_ms {
-            0 => writes.require_unchanged(&due).delete::<OutboxTask>(&due.value.thread),
-            _ => writes.update(&due, &run.next),
+        let mut ending = Transaction::default();
+        ending.require_unchanged(&due).delete::<OutboxTask>(&due.value.thread);
+        let decision = RouteDecision::default();
+        let mut run =
+            Run { service, cell, decision, waits: BTreeMap::new(), next, ending: Some(ending) };
+        run.execute().await?;
+        let Some(mut writes) = run.ending else {
+            return Ok(());
         };
-        writes.use_reserve();
+        if run.next.due_wall_ms != 0 {
+            writes = Transaction::default();
+            writes.update(&due, &run.next);
+        }
+        writes.use_reserve().may_wait();
         service.context.store.commit(cell, writes).await.map(drop)
     }
 }
@@ -254,6 +263,8 @@ struct Run<'a> {
     waits: BTreeMap<String, Wait>,
     /// The next run. It is due at 0 while none is needed.
     next: OutboxTask,
+    /// The deletion of the task, until it has committed.
+    ending: Option<Transaction>,
 }
 
 impl Run<'_> {
@@ -276,8 +287,16 @@ impl Run<'_> {
             }
         }
         loop {
-            for stored in page.items {
-                if Box::pin(self.handle(stored)).await?.is_break() {
+            let count = page.items.len();
+            for (index, stored) in page.items.into_iter().enumerate() {
+                let is_last = index + 1 == count && page.next_cursor.is_empty();
+                let mut sending = Sending::new(service, self.cell, stored);
+                if is_last && self.next.due_wall_ms == 0 {
+                    sending.last_writes.clone_from(&self.ending);
+                }
+                let flow = Box::pin(self.handle(&mut sending)).await?;
+                self.ending.take_if(|_| sending.has_ended_task);
+                if flow.is_break() {
                     return Ok(());
                 }
             }
@@ -297,10 +316,9 @@ impl Run<'_> {
     }
 
     /// Sends, holds or ends one message. Breaks at a message that is delayed.
-    async fn handle(&mut self, stored: Stored<Queued>) -> Result<ControlFlow<()>, Refusal> {
+    async fn handle(&mut self, sending: &mut Sending<'_>) -> Result<ControlFlow<()>, Refusal> {
         let service = self.service;
         let now_ms = service.context.now_ms();
-        let mut sending = Sending::new(service, self.cell, stored);
         let give_up_ms = sending.message.give_up_wall_ms;
         if give_up_ms <= now_ms && service.context.env.clock.may_delete() {
             sending.give_up().await?;

@@ -103,7 +103,7 @@ impl Service {
         }
         incoming.is_automatic = false;
         let thread = self.place(&mut incoming).await?;
-        self.deliver(&incoming, thread.as_ref()).await
+        self.deliver(&incoming, thread.as_ref(), &[]).await
     }
 }
 

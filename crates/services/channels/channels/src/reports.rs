@@ -111,24 +111,30 @@ impl Service {
         self.commit(self.account_cell(account)?, writes).await.map(drop)
     }
 
-    /// Passes a report to its ticket. Returns false if `cell` does not have the reported message.
+    /// Applies a provider's report in `cell`, or else in the others. Returns each cell's result.
+    async fn search_cells(&self, cell: u32, report: &Report) -> Vec<Result<bool, Refusal>> {
+        let result = self.apply_report(cell, report).await;
+        if result != Ok(false) {
+            return vec![result];
+        }
+        let others = self.context.store.cells().into_iter().filter(|other| *other != cell);
+        join_all(others.map(|other| self.apply_report(other, report))).await
+    }
+
+    /// Passes a provider's report to its ticket. Returns false if `cell` does not have the reported message.
     async fn apply_report(&self, cell: u32, report: &Report) -> Result<bool, Refusal> {
         let tickets = self.context.links.tickets.get()?;
         let delivery = report.delivery();
-        if report.sent_id.is_empty() {
-            tickets.report_delivery(&report.ticket_id, report.sequence, &delivery).await?;
-            return Ok(true);
-        }
         let Some(stored) = self.context.store.get::<Sent>(cell, &report.sent_id).await? else {
             return self.report_staff_mail(cell, report).await;
         };
         let sent = &stored.value;
         if report.concerns_only_copies(sent) {
             let remark = Delivery::CopiesFailed(report.reason.clone());
-            tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &remark).await?;
+            tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &remark, None).await?;
             return Ok(true);
         }
-        tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &delivery).await?;
+        tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &delivery, None).await?;
         if report.reported_state() == ReportedState::Failed && !sent.has_failed {
             let mut writes = Transaction::default();
             writes.update(&stored, &Sent { has_failed: true, ..sent.clone() });
@@ -147,6 +153,10 @@ impl Timer for ReportTimer {
         Report::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     fn horizon_ms(&self) -> Option<u64> {
         Some(RETRY.delay_ms_max)
     }
@@ -155,22 +165,30 @@ impl Timer for ReportTimer {
         let service = &self.0;
         let due = Stored::<Report>::decode(due)?;
         let mut report = due.value.clone();
-        let mut results = vec![service.apply_report(cell, &report).await];
-        if results[0] == Ok(false) {
-            let others = service.context.store.cells().into_iter().filter(|other| *other != cell);
-            results = join_all(others.map(|other| service.apply_report(other, &report))).await;
-        }
+        let mut finished = Transaction::default();
+        finished.require_unchanged(&due).delete::<Report>(&report.id());
+        let results = if report.sent_id.is_empty() {
+            let tickets = service.context.links.tickets.get()?;
+            let (id, delivery) = (&report.ticket_id, report.delivery());
+            let along = Some((cell, &finished));
+            match tickets.report_delivery(id, report.sequence, &delivery, along).await {
+                Ok(true) => return Ok(()),
+                result => vec![result.map(|_| true)],
+            }
+        } else {
+            service.search_cells(cell, &report).await
+        };
         let retry =
             if results.iter().any(Result::is_err) { UNREACHABLE_RETRY } else { UNKNOWN_RETRY };
         report.attempts += 1;
         report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
         let mut writes = Transaction::default();
         if results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
-            writes.require_unchanged(&due).delete::<Report>(&report.id());
+            writes.append(finished);
         } else {
             writes.update(&due, &report);
         }
-        writes.use_reserve();
+        writes.use_reserve().may_wait();
         service.context.store.commit(cell, writes).await.map(drop)
     }
 }

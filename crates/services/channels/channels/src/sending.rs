@@ -12,6 +12,7 @@ use service_kit::{
 };
 
 use crate::model::{hash, identity_id};
+use crate::relay::from_refusal;
 use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
 use crate::rules::{self, Allowance, RETRY, SendRestriction, millis};
 use crate::service::Service;
@@ -79,12 +80,18 @@ pub(crate) struct Sending<'a> {
     pub(crate) message: Queued,
     /// The writes that commit with that progress.
     writes: Transaction,
+    /// The end of the outbox's task, if nothing follows this message. It commits with the message's
+    /// removal unless it conflicts.
+    pub(crate) last_writes: Option<Transaction>,
+    /// True if it has.
+    pub(crate) has_ended_task: bool,
 }
 
 impl<'a> Sending<'a> {
     pub(crate) fn new(service: &'a Service, cell: u32, stored: Stored<Queued>) -> Self {
         let message = stored.value.clone();
-        Self { service, cell, stored, message, writes: Transaction::default() }
+        let writes = Transaction::default();
+        Self { service, cell, stored, message, writes, last_writes: None, has_ended_task: false }
     }
 
     fn now_ms(&self) -> u64 {
@@ -115,6 +122,14 @@ impl<'a> Sending<'a> {
     async fn remove(&mut self) -> Result<(), Refusal> {
         let mut writes = std::mem::take(&mut self.writes);
         writes.require_unchanged(&self.stored).delete::<Queued>(&self.message.id()).use_reserve();
+        if let Some(last_writes) = self.last_writes.take() {
+            let mut combined = writes.clone();
+            combined.append(last_writes);
+            if self.service.context.store.commit(self.cell, combined).await?.is_some() {
+                self.has_ended_task = true;
+                return Ok(());
+            }
+        }
         self.service.commit(self.cell, writes).await.map(drop)
     }
 
@@ -330,6 +345,8 @@ impl<'a> Sending<'a> {
         // The time tells apart the messages that get the same number before and after a restore.
         let place = format!("{}/{name}/{}", message.sequence, message.queued_wall_ms);
         part.key = hash(&[&service.context.cluster_id, &message.thread, &place, &message.route_id]);
+        // The outcome must commit even under another leader, or that one would send the part again.
+        service.context.store.end_leader_reads().await.map_err(from_refusal)?;
         let sent = service.call_provider(&route.account, Action::Send(part), message.attempts);
         let provider_id = sent.await?;
         service.metrics.count_outbound(&route.account, "sent");

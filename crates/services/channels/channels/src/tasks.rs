@@ -7,6 +7,7 @@ use std::time::Duration;
 use channel_adapter::ProviderError;
 use proto_api::v1::Refusal;
 use service_kit::{Stored, Transaction};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::health::TICK;
@@ -39,7 +40,7 @@ pub(crate) async fn supervise(service: Arc<Service>) {
             });
             service.export_gauges(&account.value);
         }
-        sleep(SUPERVISE_INTERVAL).await;
+        service.context.env.timer_clock.wait_for_poll(SUPERVISE_INTERVAL).await;
     }
 }
 
@@ -118,17 +119,45 @@ impl Service {
     }
 
     /// Polls until the cursor cannot be read or committed.
+    ///
+    /// The next poll does not wait for the cursor's commit. If that is lost, the provider only
+    /// repeats messages that are already stored.
     async fn poll_as_leader(&self, account: &Account, cell: u32) -> Result<(), Refusal> {
+        let mut stored = self.context.store.get::<PollCursor>(cell, &account.name).await?;
+        let current = stored.as_ref().map(|stored| &stored.value);
+        let current =
+            current.filter(|position| position.connected_wall_ms == account.connected_wall_ms);
+        let start = current.map_or(&account.start_cursor, |position| &position.cursor);
+        let (cursor, mut reached) = watch::channel(start.clone());
+        let saving = async {
+            while reached.changed().await.is_ok() {
+                let value = PollCursor {
+                    account: account.name.clone(),
+                    cursor: reached.borrow_and_update().clone(),
+                    connected_wall_ms: account.connected_wall_ms,
+                };
+                let mut writes = Transaction::default();
+                writes.create_or_update(stored.as_ref(), &value).may_wait();
+                let revision = self.commit(cell, writes).await?;
+                stored = Some(Stored { value, revision });
+            }
+            Ok(())
+        };
+        futures::try_join!(saving, self.advance(account, &cursor)).map(drop)
+    }
+
+    /// Polls from `cursor` on, and advances it past what has been stored.
+    async fn advance(
+        &self,
+        account: &Account,
+        cursor: &watch::Sender<String>,
+    ) -> Result<(), Refusal> {
         let name = &account.name;
-        let mut stored = self.context.store.get::<PollCursor>(cell, name).await?;
         let mut failures = 0;
         loop {
-            let current = stored.as_ref().map(|stored| &stored.value);
-            let current =
-                current.filter(|position| position.connected_wall_ms == account.connected_wall_ms);
-            let cursor = current.map_or(&account.start_cursor, |position| &position.cursor).clone();
+            let current = cursor.borrow().clone();
             let started = Instant::now();
-            let next = match self.call_provider(name, Action::Poll(cursor.clone()), failures).await
+            let next = match self.call_provider(name, Action::Poll(current.clone()), failures).await
             {
                 Ok(next) => String::from_utf8_lossy(&next).into_owned(),
                 Err(ProviderError::RetryAfter(delay)) => {
@@ -147,19 +176,11 @@ impl Service {
                 }
             };
             failures = 0;
-            if next == cursor {
+            if next == current {
                 sleep_until(started + TICK).await;
-                continue;
+            } else {
+                cursor.send_replace(next);
             }
-            let value = PollCursor {
-                account: name.clone(),
-                cursor: next,
-                connected_wall_ms: account.connected_wall_ms,
-            };
-            let mut writes = Transaction::default();
-            writes.create_or_update(stored.as_ref(), &value);
-            let revision = self.commit(cell, writes).await?;
-            stored = Some(Stored { value, revision });
         }
     }
 

@@ -150,7 +150,8 @@ impl Tickets for World {
         id: &str,
         sequence: u32,
         delivery: &Delivery,
-    ) -> Result<(), Refusal> {
+        _: Option<(u32, &service_kit::Transaction)>,
+    ) -> Result<bool, Refusal> {
         self.ticket(id, |ticket| {
             let is_older = matches!(delivery, Delivery::Held(_) | Delivery::Sent)
                 && !matches!(ticket.states.get(&sequence), None | Some(Delivery::Held(_)));
@@ -158,7 +159,7 @@ impl Tickets for World {
                 ticket.states.insert(sequence, delivery.clone());
             }
         });
-        Ok(())
+        Ok(false)
     }
 
     async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal> {

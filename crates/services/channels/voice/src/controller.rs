@@ -64,7 +64,8 @@ pub(crate) async fn run(service: Arc<Service>) {
                 Owned(context.env.edge.spawn("voice controller", Controller::new(cell).run()))
             });
         }
-        sleep(if has_servers { LEADERSHIP_INTERVAL } else { SETTINGS_INTERVAL }).await;
+        let interval = if has_servers { LEADERSHIP_INTERVAL } else { SETTINGS_INTERVAL };
+        context.env.timer_clock.wait_for_poll(interval).await;
     }
 }
 

@@ -61,5 +61,6 @@ service_kit::declare_handlers!(|widgets: &Arc<Widgets>, request, call| {
     v1::GetWidgetSettingsRequest => widgets.get_settings(request).await,
     v1::SetWidgetSettingsRequest => widgets.set_settings(request, call).await,
     v1::GetVisitorDetailsRequest => visitors::get(&widgets.context, request, call).await,
-    v1::SetVisitorDetailsRequest => visitors::set(&widgets.context, request, call).await,
+    v1::SetVisitorDetailsRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => visitors::set(&widgets.context, request, call).await,
 });

@@ -13,7 +13,12 @@ impl StoredFiles for Attachments {
     fn list(&self, records: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
         let scan = Scan { cursor: cursor.to_owned(), ..Scan::prefix(File::KIND, Order::Id, "") };
         let page = records.scan::<File>(scan)?;
-        let complete = page.items.iter().map(|found| &found.value).filter(|file| file.is_complete);
+        let complete = page
+            .items
+            .iter()
+            .map(|found| &found.value)
+            // The backup has the bytes of an inline file with the records.
+            .filter(|file| file.is_complete && !file.is_inline);
         let files = complete.map(|file| StoredFile { id: file.id(), path: path_of(&file.blob) });
         Ok((files.collect(), page.next_cursor))
     }
@@ -29,7 +34,7 @@ impl StoredFiles for Attachments {
         let Some(file) = found else {
             return Ok(None);
         };
-        match self.fetch(&file.value).await {
+        match self.content(cell, &file.value).await {
             Err(_) if file.value.is_lost => Ok(None),
             Err(_) if store.get::<File>(cell, id).await?.is_none() => Ok(None),
             fetched => fetched.map(Some),

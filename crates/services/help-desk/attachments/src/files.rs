@@ -10,8 +10,8 @@ use requests::errors::{
 };
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataClass, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan,
-    Stored, Transaction, contended, not_allowed, retry_on_conflict,
+    Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
+    PersonalData, Scan, SmallFile, Stored, Transaction, contended, not_allowed, retry_on_conflict,
 };
 use types::routing_config::Residency;
 
@@ -19,7 +19,7 @@ use crate::content::Description;
 use crate::copies::Spread;
 use crate::model::{self, IMAGES_OWNER, SOUNDS_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
-use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, settings};
+use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, inline, settings};
 
 /// How long the record of an unfinished upload is kept.
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
@@ -158,7 +158,9 @@ impl Attachments {
         file.is_draft = grant.is_draft;
         file.conversation_id.clone_from(&new.conversation_id);
         if file.in_bucket {
-            self.bucket.put(&file.blob, bytes).await?;
+            self.bucket.put(&file.blob, bytes.clone()).await?;
+        }
+        if file.in_bucket || file.is_inline {
             self.complete(cell, &reserved, &file).await?;
             return Ok(new.to_attachment());
         }
@@ -261,8 +263,10 @@ impl Attachments {
             };
             let Some(found) = found.filter(|found| found.value.blob == written.blob) else {
                 // The file expired or was erased during the upload.
-                writes.put(&written.removal(self.context.now_ms()));
-                store.commit(cell, writes).await?;
+                if !written.is_inline {
+                    writes.put(&written.removal(self.context.now_ms()));
+                    store.commit(cell, writes).await?;
+                }
                 return Err(contended());
             };
             let mut file = found.value.clone();
@@ -395,6 +399,11 @@ impl Attachments {
         Err(not_found(File::KIND, id))
     }
 
+    /// Returns the bytes of a file whose record is in `cell`.
+    pub(crate) async fn content(&self, cell: u32, file: &File) -> Result<Bytes, Refusal> {
+        if file.is_inline { self.read_inline(cell, file).await } else { self.fetch(file).await }
+    }
+
     fn is_available(&self, file: &File) -> bool {
         let clock = &self.context.env.clock;
         file.is_complete && (clock.now_ms() < file.expires_wall_ms || !clock.may_delete())
@@ -447,6 +456,27 @@ impl Files for Attachments {
         self.store_checked(&grant, content::describe_mail(name), bytes).await
     }
 
+    fn small_mail(&self, name: &str, bytes: &Bytes) -> Option<SmallFile> {
+        inline::describe(name, bytes)
+    }
+
+    async fn add_small(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        address: &Address,
+        file: &SmallFile,
+        ticket_id: &str,
+    ) -> Result<(), Refusal> {
+        let owner = self.uploading_owner(address)?;
+        if owner.cells.contains(&cell) {
+            return self.add_inline(writes, cell, &owner, file, ticket_id).await;
+        }
+        // The account has moved, and the ticket has stayed.
+        let stored = self.put_mail(address, &file.attachment.name, file.bytes.clone()).await?;
+        self.keep(address, &stored.id, ticket_id).await.map(drop)
+    }
+
     async fn put_recording(
         &self,
         owner: &Address,
@@ -459,8 +489,8 @@ impl Files for Attachments {
     }
 
     async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        let (_, file) = self.find(&self.owner(owner)?, id).await?;
-        Ok((file.to_attachment(), self.fetch(&file).await?))
+        let (cell, file) = self.find(&self.owner(owner)?, id).await?;
+        Ok((file.to_attachment(), self.content(cell, &file).await?))
     }
 
     fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal> {

@@ -4,6 +4,7 @@
 //! without an expiry. It is therefore copied, repaired, backed up and restored like any other.
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::{no_routing_config, not_found};
 use service_kit::{
@@ -19,6 +20,8 @@ use crate::{Attachments, MIB, content, settings};
 const ASSET_BYTES_MAX: u64 = 10 * MIB;
 /// The number of tickets that a file remembers. Each further one restarts its retention period.
 const TICKETS_MAX: usize = 256;
+/// The size up to which another service's transaction takes the records of files.
+const SHARED_BYTES_MAX: u64 = 128 * 1024;
 
 fn owner_of(kind: AssetKind) -> &'static str {
     match kind {
@@ -28,6 +31,17 @@ fn owner_of(kind: AssetKind) -> &'static str {
 }
 
 impl Attachments {
+    /// Restarts the retention period of a file that is in use, by a ticket unless `ticket_id` is empty.
+    pub(crate) fn hold(&self, file: &mut File, ticket_id: &str) {
+        file.claim();
+        file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(file));
+        if !ticket_id.is_empty() {
+            file.ticket_ids.retain(|other| other != ticket_id);
+            file.ticket_ids.insert(0, ticket_id.to_owned());
+            file.ticket_ids.truncate(TICKETS_MAX);
+        }
+    }
+
     /// Adds a ticket to a file, or returns `None` if the cell does not have the file. One that is
     /// overdue counts too, because its conversation may not have claimed it yet.
     async fn keep_in(
@@ -43,11 +57,7 @@ impl Attachments {
                 return Ok(None);
             };
             let mut file = found.value.clone();
-            file.claim();
-            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(&file));
-            file.ticket_ids.retain(|other| other != ticket_id);
-            file.ticket_ids.insert(0, ticket_id.to_owned());
-            file.ticket_ids.truncate(TICKETS_MAX);
+            self.hold(&mut file, ticket_id);
             let mut writes = Transaction::default();
             writes.update(&found, &file);
             if file == found.value || store.commit(cell, writes).await?.is_some() {
@@ -117,6 +127,31 @@ impl KeptFiles for Attachments {
             }
         }
         Err(not_found(File::KIND, id))
+    }
+
+    async fn keep_with(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        owner: &Address,
+        ids: Vec<String>,
+        ticket_id: &str,
+    ) -> Result<Vec<String>, Refusal> {
+        let owner = model::owner_hash(owner);
+        let keys = Vec::from_iter(ids.iter().map(|id| model::file_id(&owner, id)));
+        let reads = keys.iter().map(|key| self.context.store.get::<File>(cell, key));
+        let mut others = Vec::new();
+        for (id, found) in ids.into_iter().zip(try_join_all(reads).await?) {
+            match found.filter(|found| found.value.is_complete) {
+                Some(found) if writes.bytes() < SHARED_BYTES_MAX => {
+                    let mut file = found.value.clone();
+                    self.hold(&mut file, ticket_id);
+                    writes.require_unchanged(&found).overwrite(&file);
+                }
+                _ => others.push(id),
+            }
+        }
+        Ok(others)
     }
 
     async fn release(&self, owner: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {

@@ -27,6 +27,7 @@ mod files;
 mod grant;
 mod handlers;
 mod health;
+mod inline;
 mod kept;
 mod local;
 mod lost;

@@ -36,7 +36,7 @@ fn page_of_files() -> Scan {
 
 impl File {
     fn belongs_on_disks(&self) -> bool {
-        self.is_complete && !self.in_bucket
+        self.is_complete && !self.in_bucket && !self.is_inline
     }
 
     fn into_lost(self) -> v1::LostFile {

@@ -11,7 +11,7 @@ use service_kit::{
 };
 
 use crate::MAIL_BYTES_MAX;
-use crate::stored::{Claim, File, Removal};
+use crate::stored::{Claim, File, FileContent, Removal};
 
 /// The prefix of the index key of unclaimed files without a conversation. The account follows it.
 pub(crate) const UNCLAIMED: &str = "unclaimed/";
@@ -99,7 +99,11 @@ impl File {
 pub(crate) fn delete(writes: &mut Transaction, file: &Stored<File>, now_ms: u64) {
     writes.require_unchanged(file);
     writes.delete::<File>(&file.value.id());
-    writes.put(&file.value.removal(now_ms));
+    if file.value.is_inline {
+        writes.delete::<FileContent>(&file.value.id());
+    } else {
+        writes.put(&file.value.removal(now_ms));
+    }
 }
 
 pub(crate) fn file_id(owner: &str, sha256: &str) -> String {

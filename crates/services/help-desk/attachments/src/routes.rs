@@ -209,9 +209,9 @@ async fn download(
         return Err(permission_denied("the path permits only an upload").into());
     }
     let owner = grant.owner.clone().unwrap_or_default();
-    let (_, file) = service.find(&owner, &grant.attachment_id).await?;
+    let (cell, file) = service.find(&owner, &grant.attachment_id).await?;
     let permit = service.transfers.admit(&grant, network, file.size_bytes).await?;
-    let bytes = service.fetch(&file).await?;
+    let bytes = service.content(cell, &file).await?;
     let range = range.and_then(|header| parse_range(header.to_str().ok()?, bytes.len()));
     let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     let part = range.as_ref().map(|range| {

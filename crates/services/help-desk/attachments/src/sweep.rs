@@ -92,6 +92,7 @@ fn pause_after(sweep: Duration) -> Duration {
 pub(crate) fn spawn(service: &Arc<Attachments>) {
     let weak = Arc::downgrade(service);
     let stop = service.context.stop.clone();
+    let clock = service.context.env.timer_clock.clone();
     let sweeping = async move {
         let mut swept = None;
         let mut next = Instant::now();
@@ -121,7 +122,7 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
                 next_measurement = Instant::now() + MEASURE_INTERVAL;
             }
             drop(service);
-            sleep(WATCH_INTERVAL).await;
+            clock.wait_for_poll(WATCH_INTERVAL).await;
         }
     };
     let task = async move { stop.run_until_cancelled(sweeping).await };
@@ -278,7 +279,8 @@ impl Attachments {
         tally: &mut Tally,
     ) -> Result<(), Refusal> {
         let mut pages = self.context.store.pages(cell, scan);
-        while let Some(files) = pages.next_page::<File>().await? {
+        while let Some(mut files) = pages.next_page::<File>().await? {
+            files.retain(|file| !file.value.is_inline);
             let recorded = files.iter().map(|file| file.value.blob.clone()).collect();
             let repairs = self.inspect(cell, files, unneeded).await?;
             self.remove_unneeded(recorded, unneeded).await?;

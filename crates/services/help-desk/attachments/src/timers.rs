@@ -207,7 +207,7 @@ impl Timer for Expiry {
         }
         model::delete(&mut writes, &due, self.0.context.now_ms());
         let committed = self.0.context.store.commit(group, writes).await?;
-        if committed.is_some() && due.value.is_complete {
+        if committed.is_some() && due.value.is_complete && !due.value.is_inline {
             let blob = due.value.blob;
             tracing::info!(group, blob, "retention deleted a file");
         }

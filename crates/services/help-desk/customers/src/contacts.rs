@@ -27,6 +27,12 @@ service_kit::entity!(|contact| Contact {
     expires_at_ms: contact.wall_ms + 7 * DAY_MS,
 });
 
+/// The deletion of a [`Contact`], and its cell.
+struct FinishedJob {
+    cell: u32,
+    deletion: Transaction,
+}
+
 impl Service {
     /// Returns the profile of a conversation's customer, and creates it if there is none. A person
     /// who writes from an identity that another profile only claims gets a profile of their own. A
@@ -34,6 +40,16 @@ impl Service {
     pub(crate) async fn profile_for(
         &self,
         conversation: &ConversationSummary,
+    ) -> Result<Profile, Refusal> {
+        self.find_or_create(conversation, &mut None).await
+    }
+
+    /// Like [`Self::profile_for`]. If the profile is new and in the cell that has `job`, it commits
+    /// together with the job's deletion, and `job` becomes `None`.
+    async fn find_or_create(
+        &self,
+        conversation: &ConversationSummary,
+        job: &mut Option<FinishedJob>,
     ) -> Result<Profile, Refusal> {
         let identity = Address::of(conversation);
         let home = self.home_cell(&identity).ok();
@@ -78,7 +94,11 @@ impl Service {
             let pointer = pointer_to(&profile, &identity).unwrap_or_default();
             let mut writes = self.take(cell, &found, &pointer)?;
             writes.create(&profile);
+            if let Some(job) = job.as_ref().filter(|job| job.cell == cell) {
+                writes.append(job.deletion.clone());
+            }
             if self.context.store.commit(cell, writes).await?.is_some() {
+                job.take_if(|job| job.cell == cell);
                 return Ok(profile);
             }
         })
@@ -176,6 +196,10 @@ impl Worker for ContactWorker {
         "customers"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
     fn handle(
         &self,
         _group: u32,
@@ -204,15 +228,22 @@ impl Timer for ContactTimer {
         Contact::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     fn horizon_ms(&self) -> Option<u64> {
         Some(0)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let conversation_id = Stored::<Contact>::decode(due)?.value.conversation_id;
+        let mut deletion = Transaction::default();
+        deletion.delete::<Contact>(&conversation_id).may_wait();
+        let mut job = Some(FinishedJob { cell: group, deletion });
         let create = async {
             let conversation = self.0.context.api.conversation_as_system(&conversation_id).await?;
-            self.0.profile_for(&conversation).await
+            self.0.find_or_create(&conversation, &mut job).await
         };
         // After a lasting failure, such as a full store, `GetCustomer` creates the profile.
         if let Err(refused) = create.await
@@ -220,8 +251,9 @@ impl Timer for ContactTimer {
         {
             return Err(refused);
         }
-        let mut writes = Transaction::default();
-        writes.delete::<Contact>(&conversation_id);
-        self.0.commit(group, writes).await
+        match job {
+            Some(job) => self.0.commit(group, job.deletion).await,
+            None => Ok(()),
+        }
     }
 }

@@ -343,6 +343,11 @@ async fn look_up(
     Ok(Some(answer.unwrap_or_else(late)))
 }
 
+/// Returns true if any account has a CRM.
+pub(crate) fn is_connected(service: &Service) -> Result<bool, Refusal> {
+    Ok(!service.context.store.local_settings::<CrmSettings>(SETTINGS_ID)?.endpoints.is_empty())
+}
+
 /// Names an identity and those that are proven to be the same person. The profile's own IDs are
 /// included only if the identity is proven to own it, and no merge has mixed in another person's.
 fn own_request_body(profile: &Profile, identity: &Address) -> String {

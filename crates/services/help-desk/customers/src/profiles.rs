@@ -11,10 +11,11 @@ use crate::access::{outside_scope, require_may_verify, require_supervisor};
 use crate::directory::within_lease;
 use crate::model::{address, address_of, profile_id};
 use crate::stored::{Details, Profile};
-use crate::{Service, v1};
+use crate::{Service, crm, v1};
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::GetCustomerRequest => get(service, request, call).await,
+    v1::GetCustomerRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => get(service, request, call).await,
     v1::CreateCustomerRequest => create(service, request, call).await,
     v1::UpdateCustomerRequest => update(service, request, call).await,
     v1::AddIdentityRequest => add(service, request, call).await,
@@ -55,7 +56,7 @@ async fn get(
     for identity in &mut customer.identities {
         identity.verified &= !service.context.is_phone_line(&identity.account);
     }
-    Ok(v1::GetCustomerResponse { customer: Some(customer) })
+    Ok(v1::GetCustomerResponse { customer: Some(customer), has_crm: crm::is_connected(service)? })
 }
 
 /// Validates an identity and the caller's right to mark it as verified.

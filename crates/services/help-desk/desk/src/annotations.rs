@@ -24,9 +24,12 @@ service_kit::entity!(|annotations| Annotations {
 
 service_kit::declare_handlers!(|desk: &Desk, request, call| {
     v1::GetAnnotationsRequest => get(desk, request, call).await,
-    v1::TagConversationRequest => tag(desk, request, call).await,
-    v1::AddLateNoteRequest => add_late_note(desk, request, call).await,
-    v1::SetDispositionRequest => set_disposition(desk, request, call).await,
+    v1::TagConversationRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => tag(desk, request, call).await,
+    v1::AddLateNoteRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => add_late_note(desk, request, call).await,
+    v1::SetDispositionRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => set_disposition(desk, request, call).await,
 });
 
 /// Trims, lowercases and validates tags, and drops repeats.

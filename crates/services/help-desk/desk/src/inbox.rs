@@ -68,9 +68,12 @@ impl Grant {
 }
 
 service_kit::declare_handlers!(|desk: &Desk, request, call| {
-    v1::MentionColleaguesRequest => mention(desk, request, call).await,
-    v1::StartConsultationRequest => start_consultation(desk, request, call).await,
-    v1::EndConsultationRequest => end_consultation(desk, request, call).await,
+    v1::MentionColleaguesRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => mention(desk, request, call).await,
+    v1::StartConsultationRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => start_consultation(desk, request, call).await,
+    v1::EndConsultationRequest where cell = service_kit::conversation_cell(&request.conversation_id)
+        => end_consultation(desk, request, call).await,
     v1::ListInboxRequest => list(desk, call).await,
     v1::MarkMentionReadRequest => mark_read(desk, request, call).await,
 });

@@ -10,7 +10,7 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, Event, Stored, Timer, Transaction};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::edit::Edit;
 use crate::stored::{IncidentRecord, Outage, Source};
@@ -53,7 +53,7 @@ pub(crate) async fn watch_sites(service: &Service) {
     let cluster = &service.context.cluster;
     let mut since = BTreeMap::new();
     loop {
-        sleep(SITE_CHECK_INTERVAL).await;
+        service.context.env.timer_clock.wait_for_poll(SITE_CHECK_INTERVAL).await;
         let leads = store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader());
         if !leads || cluster.routing_config().is_none() || cluster.first_cell().is_none() {
             since.clear();

@@ -18,7 +18,7 @@ use requests::customer_access::CustomerAccess;
 use requests::errors::exhausted;
 use service_kit::{CONTROL_GROUP, ChannelInfo, DAY_MS, Incidents, locales};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use types::routing_config::RoutingConfig;
 
 use crate::model::{self, contains};
@@ -135,11 +135,13 @@ pub(crate) async fn publish_changes(service: &Service) {
                 differs
             });
         }
-        sleep(REFRESH_PAUSE).await;
+        let earliest = Instant::now() + REFRESH_PAUSE;
+        let latest = service.context.env.timer_clock.next_poll(REFRESH_INTERVAL);
         match &mut revisions {
-            Some(revisions) => drop(timeout(REFRESH_INTERVAL, revisions.changed()).await),
-            None => sleep(REFRESH_INTERVAL).await,
+            Some(revisions) => drop(timeout_at(latest, revisions.changed()).await),
+            None => sleep_until(latest).await,
         }
+        sleep_until(earliest).await;
     }
 }
 

@@ -33,7 +33,11 @@ const EAGER_RECORDS_MIN: u64 = 1_000;
 pub(crate) const BUILD_WAIT: Duration = Duration::from_secs(2);
 /// The time between updates while there are no searches.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a search waits for an update before it uses the previous view.
+/// The longest time that a change stays uncommitted.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(20);
+/// How long after a search the updates keep making changes searchable, so that the next need not wait.
+const SEARCHED_PERIOD: Duration = Duration::from_secs(30);
+/// How long a search waits for an update before it uses the previous view, unless that lags.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// After an update, an index rests for as long as the update took, up to this limit.
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -58,13 +62,54 @@ impl From<fulltext::Error> for Failure {
     }
 }
 
+/// What an update must do with the changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// Remember them, because the store soon forgets its list of changes.
+    Note,
+    /// Make them searchable.
+    Search,
+    /// Write them to the index's files.
+    Commit,
+}
+
+/// Decides the demand of each update.
+#[derive(Default)]
+struct Schedule {
+    /// The number of searches at the last update.
+    searches: u64,
+    searched_at: Option<Instant>,
+    committed_at: Option<Instant>,
+}
+
+impl Schedule {
+    fn next(&mut self, searches: u64, must_commit: bool) -> Demand {
+        if std::mem::replace(&mut self.searches, searches) != searches {
+            self.searched_at = Some(Instant::now());
+        }
+        if must_commit || self.committed_at.is_none_or(|at| at.elapsed() >= COMMIT_INTERVAL) {
+            self.committed_at = Some(Instant::now());
+            Demand::Commit
+        } else if self.searched_at.is_some_and(|at| at.elapsed() < SEARCHED_PERIOD) {
+            Demand::Search
+        } else {
+            Demand::Note
+        }
+    }
+}
+
 /// Keeps one index up to date.
 #[async_trait::async_trait]
 pub(crate) trait Indexer: Send + 'static {
     /// Applies the changes since the last call.
-    async fn update(&mut self, pool: &Compute, records: Records) -> Result<View, Failure>;
+    async fn update(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+        demand: Demand,
+    ) -> Result<View, Failure>;
 
-    /// Removes the deleted documents from the files, after an update with `records` has succeeded.
+    /// Removes the deleted documents from the files, after an update has committed `records`.
     async fn purge(&mut self, pool: &Compute, records: Records) -> Result<(), Failure>;
 
     /// Deletes whatever the index has stored.
@@ -101,7 +146,9 @@ impl Running {
             number = *searches;
         });
         let mut view = self.view.clone();
-        let deadline = (Instant::now() + PATIENCE).max(self.started + BUILD_WAIT);
+        let is_lagging = view.borrow().1.as_ref().is_some_and(|view| view.is_lagging);
+        let patience = if is_lagging { BUILD_WAIT } else { PATIENCE };
+        let deadline = (Instant::now() + patience).max(self.started + BUILD_WAIT);
         drop(timeout_at(deadline, view.wait_for(|view| view.0 >= number)).await);
         view.borrow().1.clone()
     }
@@ -281,9 +328,10 @@ async fn update<I: Indexer>(
     indexer: &mut I,
     pool: &Compute,
     records: Records,
+    demand: Demand,
     purge: Option<oneshot::Sender<()>>,
 ) -> Result<View, Failure> {
-    let view = indexer.update(pool, records.clone()).await?;
+    let view = indexer.update(pool, records.clone(), demand).await?;
     if let Some(purged) = purge.filter(|_| !view.is_outdated) {
         match indexer.purge(pool, records).await {
             Ok(()) => purged.send(()).unwrap_or_default(),
@@ -310,6 +358,7 @@ async fn run<I: Indexer>(
     pool.lower_priority().await;
     let mut searches = running.searches.subscribe();
     let topic = format!("search {} {index}", group_name(cell));
+    let mut schedule = Schedule::default();
     let is_damaged = loop {
         let number = *searches.borrow_and_update();
         let started = Instant::now();
@@ -321,7 +370,8 @@ async fn run<I: Indexer>(
         let result = if running.damaged.is_cancelled() {
             Err(Failure::Damaged)
         } else {
-            update(&mut indexer, &pool, records, purge).await
+            let demand = schedule.next(number, purge.is_some());
+            update(&mut indexer, &pool, records, demand, purge).await
         };
         let is_full = match &result {
             Ok(view) => view.is_outdated,
@@ -369,7 +419,7 @@ mod tests {
 
     #[async_trait::async_trait]
     impl Indexer for Overloaded {
-        async fn update(&mut self, _: &Compute, _: Records) -> Result<View, Failure> {
+        async fn update(&mut self, _: &Compute, _: Records, _: Demand) -> Result<View, Failure> {
             sleep(Duration::from_secs(1)).await;
             self.0.take().ok_or(Failure::Behind)
         }

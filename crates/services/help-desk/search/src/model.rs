@@ -1,6 +1,8 @@
 //! Searches one index.
 
-use fulltext::{Hit, Index, Query};
+use std::sync::Arc;
+
+use fulltext::{Hit, Index, Query, Recent};
 
 use crate::stored::{IndexHit, IndexHits, IndexQuery};
 
@@ -11,13 +13,20 @@ pub(crate) const HITS_MAX: usize = 1_000;
 #[derive(Clone)]
 pub(crate) struct View {
     index: Index,
+    recent: Arc<Recent>,
+    /// True if it lacks known changes, because no search has needed them yet.
+    pub(crate) is_lagging: bool,
     /// True if the index may lack new data, because the disk is nearly full.
     pub(crate) is_outdated: bool,
 }
 
 impl View {
     pub(crate) fn of(index: Index) -> Self {
-        Self { index, is_outdated: false }
+        Self { index, recent: Arc::default(), is_lagging: false, is_outdated: false }
+    }
+
+    pub(crate) fn with_recent(self, recent: Arc<Recent>, is_lagging: bool) -> Self {
+        Self { recent, is_lagging, ..self }
     }
 
     pub(crate) fn outdated(self) -> Self {
@@ -27,12 +36,15 @@ impl View {
     /// Returns the hits, best first.
     pub(crate) fn search(&self, query: &IndexQuery) -> Result<IndexHits, fulltext::Error> {
         let filters = Vec::from_iter(query.filters.iter().map(|filter| filter.terms.clone()));
-        let found = self.index.search(&Query {
-            text: &query.text,
-            any_word: false,
-            filters: &filters,
-            limit: (query.limit as usize).min(HITS_MAX),
-        })?;
+        let found = self.index.search_with(
+            &self.recent,
+            &Query {
+                text: &query.text,
+                any_word: false,
+                filters: &filters,
+                limit: (query.limit as usize).min(HITS_MAX),
+            },
+        )?;
         let hits = found.into_iter().map(|Hit { id, score }| IndexHit { id, score });
         Ok(IndexHits { hits: hits.collect(), outdated: self.is_outdated })
     }

@@ -4,23 +4,26 @@
 //! of recent changes, or the records' revisions if that list does not reach back far enough. Each
 //! update reads one batch from a new snapshot, so that no snapshot keeps disk pages in use for long.
 //!
-//! Invariant: an index that has caught up has one document for each record, even if the source
-//! leaves the record out. Any further documents therefore belong to records whose deletion the index
-//! has missed, and it checks its IDs against the store until the numbers agree.
+//! A commit is costly, so changes first stay *pending*: only their IDs are kept, and a search makes
+//! them searchable in memory. After a restart, the index reads them from the store again.
+//!
+//! Invariant: an index without pending changes that has caught up has one document for each record,
+//! even if the source leaves the record out. Any further documents therefore belong to records whose
+//! deletion the index has missed, and it checks its IDs against the store until the numbers agree.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fulltext::{Document, Index, Writer};
+use fulltext::{Document, Index, Recent, Writer};
 use parking_lot::Mutex;
 use platform::{Compute, Env};
 use records::{Key, Query, Record, Records, Scan};
-use service_kit::{SearchSource, ServiceContext, Snapshot, group_name};
+use service_kit::{SearchDocument, SearchSource, ServiceContext, Snapshot, group_name};
 use tokio_util::sync::CancellationToken;
 
 use crate::directory::{self, Opened};
-use crate::indexes::{Failure, Indexer, blocking};
+use crate::indexes::{Demand, Failure, Indexer, blocking};
 use crate::model::View;
 
 /// Changing this rebuilds every directory. It must change with the terms of any source's documents.
@@ -29,6 +32,10 @@ const FORMAT: u32 = 3;
 const BATCH_RECORDS: usize = 4_096;
 /// The number of IDs that one update checks against the store.
 const SWEEP_IDS: usize = 10_000;
+/// The number of pending records at which an update commits. Each search examines all of them.
+const PENDING_RECORDS_MAX: usize = 1_000;
+/// The amount of text, read for searches, at which an update commits. It bounds their memory.
+const PENDING_TEXT_BYTES_MAX: usize = 8 << 20;
 
 /// Returns the name of an index's directory.
 pub(crate) fn directory_name(cell: u32, source: &dyn SearchSource) -> String {
@@ -43,7 +50,8 @@ struct Checkpoint {
     era: u64,
     /// During the first pass, the last ID that it has read. Empty before the first record.
     after_id: Option<String>,
-    /// After the first pass, every record that was last written up to this revision is indexed.
+    /// After the first pass, every record that was last written up to this revision is indexed, or
+    /// is pending.
     revision: u64,
     /// The revision of the newest snapshot that the index has read.
     newest_revision: u64,
@@ -61,6 +69,20 @@ impl Checkpoint {
     }
 }
 
+/// The changes up to the checkpoint's revision that the writer has not seen.
+#[derive(Default)]
+struct Pending {
+    ids: BTreeSet<String>,
+    /// The IDs whose newest version `recent` lacks.
+    unread: BTreeSet<String>,
+    recent: Arc<Recent>,
+    text_bytes: usize,
+}
+
+fn document<'a>(id: &'a str, content: &'a SearchDocument) -> Document<'a> {
+    Document { id, title: &content.title, text: &content.text, filters: &content.filters }
+}
+
 /// An open index. An update can be abandoned at any read, and the next one continues its work.
 struct State {
     source: Arc<dyn SearchSource>,
@@ -68,6 +90,7 @@ struct State {
     index: Index,
     writer: Writer,
     checkpoint: Checkpoint,
+    pending: Pending,
     has_uncommitted: bool,
     /// False while the disk is nearly full.
     has_room: bool,
@@ -99,14 +122,15 @@ impl State {
             index,
             writer,
             checkpoint,
+            pending: Pending::default(),
             has_uncommitted: false,
             has_room: true,
             swept_id: String::new(),
         })
     }
 
-    /// Indexes and commits one batch. Writes nothing while the disk is nearly full.
-    fn update(&mut self, records: Records) -> Result<View, Failure> {
+    /// Processes one batch of changes. Writes nothing while the disk is nearly full.
+    fn update(&mut self, records: Records, demand: Demand) -> Result<View, Failure> {
         // After a restart, the replica may still be applying entries that the index has seen.
         if records.revision() < self.checkpoint.newest_revision {
             return Err(Failure::Unavailable);
@@ -117,16 +141,76 @@ impl State {
         self.checkpoint.newest_revision = records.revision();
         self.index.maintain()?;
         if !self.has_room {
+            let recent = self.pending.recent.clone();
             let is_built = self.checkpoint.after_id.is_none();
-            let view = View::of(self.index.clone()).outdated();
+            let view = View::of(self.index.clone()).with_recent(recent, false).outdated();
             return is_built.then_some(view).ok_or(Failure::DiskFull);
         }
-        let updated = records.read(|records| self.catch_up(&Snapshot(records)));
+        let updated = records.read(|records| {
+            let records = Snapshot(records);
+            if self.defer(&records, demand) { Ok(()) } else { self.catch_up(&records) }
+        });
         updated.map_err(|_| Failure::Unavailable)??;
-        Ok(View::of(self.index.clone()))
+        let Pending { recent, unread, .. } = &self.pending;
+        Ok(View::of(self.index.clone()).with_recent(recent.clone(), !unread.is_empty()))
     }
 
+    /// Adds the newest changes to the pending ones. Returns true if their commit can wait.
+    fn defer(&mut self, records: &Snapshot, demand: Demand) -> bool {
+        let kind = self.source.kind();
+        let after = self.checkpoint.revision;
+        let changes = records.0.query(&Query::Changes { kind: kind.to_owned(), after });
+        if changes.truncated || self.checkpoint.after_id.is_some() {
+            return false;
+        }
+        let pending = &mut self.pending;
+        for key in &changes.changed {
+            pending.ids.insert(key.id().to_owned());
+            pending.unread.insert(key.id().to_owned());
+        }
+        self.checkpoint.revision = records.0.revision();
+        let has_other_work = self.has_uncommitted || !self.swept_id.is_empty();
+        if demand == Demand::Commit || has_other_work || pending.ids.len() > PENDING_RECORDS_MAX {
+            return false;
+        }
+        demand == Demand::Note || self.read_pending(records)
+    }
+
+    /// Makes the pending changes searchable in memory. Returns false if they are too large.
+    fn read_pending(&mut self, records: &Snapshot) -> bool {
+        let pending = &mut self.pending;
+        while let Some(id) = pending.unread.first() {
+            if pending.text_bytes > PENDING_TEXT_BYTES_MAX {
+                return false;
+            }
+            if let Some(record) = records.0.get(&Key::new(self.source.kind(), id)) {
+                let content = self.source.document(records, &record).unwrap_or_default();
+                pending.text_bytes += content.text.len();
+                Arc::make_mut(&mut pending.recent).put(&document(id, &content));
+            } else {
+                Arc::make_mut(&mut pending.recent).delete(id);
+            }
+            pending.unread.pop_first();
+        }
+        true
+    }
+
+    /// Passes the pending changes to the writer.
+    fn write_pending(&mut self, records: &Snapshot) -> Result<(), Failure> {
+        while let Some(id) = self.pending.ids.first().cloned() {
+            match records.0.get(&Key::new(self.source.kind(), &id)) {
+                Some(record) => self.put(records, &record)?,
+                None => self.delete(&id),
+            }
+            self.pending.ids.pop_first();
+        }
+        self.pending = Pending::default();
+        Ok(())
+    }
+
+    /// Indexes and commits the pending changes and one batch.
     fn catch_up(&mut self, records: &Snapshot) -> Result<(), Failure> {
+        self.write_pending(records)?;
         let has_caught_up = self.read_by_id(records)? && self.read_changes(records)?;
         self.commit()?;
         if !has_caught_up {
@@ -217,12 +301,7 @@ impl State {
             self.writer.delete(id);
         }
         self.has_uncommitted = true;
-        Ok(self.writer.add(&Document {
-            id,
-            title: &content.title,
-            text: &content.text,
-            filters: &content.filters,
-        })?)
+        Ok(self.writer.add(&document(id, &content))?)
     }
 
     fn delete(&mut self, id: &str) {
@@ -280,13 +359,18 @@ impl RecordIndex {
 
 #[async_trait::async_trait]
 impl Indexer for RecordIndex {
-    async fn update(&mut self, pool: &Compute, records: Records) -> Result<View, Failure> {
+    async fn update(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+        demand: Demand,
+    ) -> Result<View, Failure> {
         let state = self.open(pool, records.clone()).await?;
         let has_room = directory::has_room(&self.env, self.directory.as_deref()).await;
         let update = move || {
             let mut state = state.lock();
             state.has_room = has_room;
-            state.update(records)
+            state.update(records, demand)
         };
         blocking(pool, update).await
     }
@@ -336,13 +420,13 @@ mod tests {
         for start in [0, 2_000, 4_000] {
             write(&mut records, start..start + 2_000);
         }
-        let updated = open(directory.path(), "a", &records).update(records.clone());
+        let updated = open(directory.path(), "a", &records).update(records.clone(), Demand::Commit);
         assert_eq!(updated.err(), Some(Failure::Behind));
         let mut state = open(directory.path(), "a", &records);
         state.has_room = false;
-        assert_eq!(state.update(records.clone()).err(), Some(Failure::DiskFull));
+        assert_eq!(state.update(records.clone(), Demand::Commit).err(), Some(Failure::DiskFull));
         state.has_room = true;
-        assert!(state.update(records).is_ok());
+        assert!(state.update(records, Demand::Commit).is_ok());
         assert_eq!(state.index.documents(), 6_000);
     }
 
@@ -353,14 +437,16 @@ mod tests {
         write(&mut records, 0..1);
         let replaying = records.clone();
         write(&mut records, 1..2);
-        assert!(open(directory.path(), "a", &records).update(records.clone()).is_ok());
+        assert!(
+            open(directory.path(), "a", &records).update(records.clone(), Demand::Commit).is_ok()
+        );
 
         let mut state = open(directory.path(), "a", &replaying);
-        assert_eq!(state.update(replaying).err(), Some(Failure::Unavailable));
+        assert_eq!(state.update(replaying, Demand::Commit).err(), Some(Failure::Unavailable));
         assert_eq!(state.index.documents(), 2);
-        assert!(state.update(records.clone()).is_ok());
+        assert!(state.update(records.clone(), Demand::Commit).is_ok());
         records.begin_era(Era::above(9), "a", 0);
-        assert_eq!(state.update(records.clone()).err(), Some(Failure::Damaged));
+        assert_eq!(state.update(records.clone(), Demand::Commit).err(), Some(Failure::Damaged));
         drop(state);
         assert_eq!(open(directory.path(), "b", &records).index.documents(), 0);
     }

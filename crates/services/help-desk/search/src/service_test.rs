@@ -1,5 +1,6 @@
 //! Tests of the indexes, with in-memory stores.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use platform::{Compute, CreateMode, DiskQueue, OpenFileOptions};
 use proto_api::v1::Refusal;
 use records::{Key, REVISION_INDEX, Record, Txn};
 use service_kit::testing::{self, MemoryStore};
-use service_kit::{Search as _, SearchDocument, SearchQuery, SearchSource, ServiceContext};
+use service_kit::{
+    LocalCopies as _, Search as _, SearchDocument, SearchQuery, SearchSource, ServiceContext,
+};
 
 use crate::{Cells, Service};
 
@@ -149,7 +152,7 @@ impl Fixture {
             quota_bytes: u64::MAX,
             ..Txn::default()
         };
-        let result = ports::RecordStore::commit(&*self.memory, 1, txn).await;
+        let result = ports::RecordStore::commit(&*self.memory, 1, txn, false).await;
         result.unwrap().unwrap();
     }
 
@@ -191,6 +194,60 @@ async fn record_index_starts_on_demand_and_follows_changes() {
     fixture.write_many("other").await;
     assert_eq!(fixture.notes("refund", 9).await.unwrap(), "d");
     assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_are_found_at_once_but_committed_three_times_a_minute() {
+    let fixture = Fixture::new();
+    let meta = fixture.directory.path().join("search/c1.notes/meta.json");
+    let mut checkpoints = BTreeSet::new();
+    for second in 0..80 {
+        let id = second.to_string();
+        fixture.write("note", &[(&id, id.as_bytes())], &[]).await;
+        assert_eq!(fixture.notes(&id, 9).await.unwrap(), id);
+        let meta: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(&meta).unwrap()).unwrap();
+        checkpoints.insert(meta["payload"].to_string());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(checkpoints.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_that_changes_often_is_read_only_for_a_commit_or_a_search() {
+    let fixture = Fixture::new();
+    fixture.write("note", &[("a", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+    tokio::time::sleep(Duration::from_secs(65)).await;
+    for _ in 0..10 {
+        fixture.write("note", &[("a", b"refund")], &[]).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(fixture.notes("refund", 9).await.unwrap(), "a");
+    assert_eq!(fixture.notes.reads.load(Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pending_changes_survive_a_restart_and_reach_a_purge() {
+    let mut fixture = Fixture::new();
+    fixture.write("note", &[("a", b"bag"), ("canary", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "acanary");
+    fixture.write("note", &[("b", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "abcanary");
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "abcanary");
+
+    fixture.write("note", &[("c", b"bag")], &["canary"]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "abc");
+    let directory = fixture.directory.path().join("search/c1.notes");
+    // The disk in memory lists only directories that have a file.
+    let options = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
+    fixture.context.env.disk.open(&directory.join("file"), options).await.unwrap();
+    fixture.service.indexes.purge().await.unwrap();
+    for file in std::fs::read_dir(directory).unwrap() {
+        let content = std::fs::read(file.unwrap().path()).unwrap();
+        assert!(!content.windows(6).any(|bytes| bytes == b"canary"));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,6 +27,10 @@ impl Worker for Surveys {
         "surveys"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
     fn handle(
         &self,
         group: u32,
@@ -121,6 +125,10 @@ impl Timer for Tasks {
         Task::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     fn horizon_ms(&self) -> Option<u64> {
         Some(RETRY.delay_ms_max)
     }
@@ -151,7 +159,7 @@ impl Surveys {
         let store = &self.context.store;
         let refused = match result {
             Ok(mut writes) => {
-                writes.require_unchanged(due).delete::<Task>(&due.value.id());
+                writes.require_unchanged(due).delete::<Task>(&due.value.id()).may_wait();
                 match store.commit(cell, writes).await {
                     Ok(_) => return Ok(()),
                     Err(refused) => refused,

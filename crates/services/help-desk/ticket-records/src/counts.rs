@@ -1,4 +1,4 @@
-//! Counts the tickets of views in one cell, up to [`COUNT_MAX`] each.
+//! Counts the tickets of views in one cell, until there are well over [`COUNT_MAX`].
 //!
 //! The count of a segment is the same for every caller who may see it, so the callers of one query
 //! share it. Only the tickets that name a caller are read for each of them.
@@ -18,6 +18,9 @@ use crate::v1::{TicketStatus, TicketView};
 
 /// The count beyond which a view only says that it has more tickets.
 pub const COUNT_MAX: usize = 100;
+/// The count beyond which a cell stops. With this margin, many tickets can leave a large view before
+/// an inbox must count it again.
+const TALLY_MAX: usize = 2 * COUNT_MAX;
 
 /// Returns the part of a query that asks for the counts of one caller's views.
 pub fn caller_views(caller: &Principal, views: &[TicketView]) -> CallerViews {
@@ -27,11 +30,16 @@ pub fn caller_views(caller: &Principal, views: &[TicketView]) -> CallerViews {
     }
 }
 
-/// Adds the count of one cell to a view.
-pub fn add(view: &mut TicketView, cell: &ViewCount) {
-    let total = view.count + cell.count;
-    view.count = total.min(COUNT_MAX as u32);
-    view.has_more |= cell.has_more || total > view.count;
+/// Returns the count that a view shows, given those of its cells.
+pub fn total(cells: impl IntoIterator<Item = ViewCount>) -> ViewCount {
+    let mut found = 0;
+    let mut has_more = false;
+    for cell in cells {
+        found += cell.count;
+        has_more |= cell.has_more;
+    }
+    let count = found.min(COUNT_MAX as u32);
+    ViewCount { count, has_more: has_more || found > count }
 }
 
 /// The progress of a count.
@@ -65,11 +73,11 @@ impl Tally {
     }
 
     fn is_at_limit(self) -> bool {
-        self.found > COUNT_MAX || self.reads > READS_MAX
+        self.found > TALLY_MAX || self.reads > READS_MAX
     }
 
     fn into_count(self) -> ViewCount {
-        ViewCount { count: self.found.min(COUNT_MAX) as u32, has_more: self.is_at_limit() }
+        ViewCount { count: self.found as u32, has_more: self.is_at_limit() }
     }
 }
 

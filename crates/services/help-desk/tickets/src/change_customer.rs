@@ -17,7 +17,8 @@ use crate::v1::{self, Ticket, TicketChanges, TicketChannel};
 use crate::{Service, Shared};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::ChangeTicketCustomerRequest => Box::pin(change_customer(service, request, call)).await,
+    v1::ChangeTicketCustomerRequest where cell = service.cell_of(&request.ticket_id)
+        => Box::pin(change_customer(service, request, call)).await,
 });
 
 /// Checks a request, and returns the new customer's ticket without an ID.

@@ -32,16 +32,18 @@ macro_rules! change {
 }
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::EscalateTicketRequest => change!(service, request, call, escalate, EscalateTicketResponse),
-    v1::ReportProblemRequest => change!(service, request, call, report, ReportProblemResponse),
-    v1::RequestCompensationRequest => request_compensation(service, request, call).await,
-    v1::DecideCompensationRequest => {
-        change!(service, request, call, decide, DecideCompensationResponse)
-    },
-    v1::ScheduleFollowUpRequest => {
-        change!(service, request, call, schedule, ScheduleFollowUpResponse)
-    },
-    v1::CancelFollowUpRequest => change!(service, request, call, cancel, CancelFollowUpResponse),
+    v1::EscalateTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => change!(service, request, call, escalate, EscalateTicketResponse),
+    v1::ReportProblemRequest where cell = service.cell_of(&request.ticket_id)
+        => change!(service, request, call, report, ReportProblemResponse),
+    v1::RequestCompensationRequest where cell = service.cell_of(&request.ticket_id)
+        => request_compensation(service, request, call).await,
+    v1::DecideCompensationRequest where cell = service.cell_of(&request.ticket_id)
+        => change!(service, request, call, decide, DecideCompensationResponse),
+    v1::ScheduleFollowUpRequest where cell = service.cell_of(&request.ticket_id)
+        => change!(service, request, call, schedule, ScheduleFollowUpResponse),
+    v1::CancelFollowUpRequest where cell = service.cell_of(&request.ticket_id)
+        => change!(service, request, call, cancel, CancelFollowUpResponse),
 });
 
 fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), Refusal> {

@@ -31,6 +31,7 @@ use crate::{Service, Shared};
 
 /// The number of a ticket's latest entries among which a reply looks for a mail to quote.
 const QUOTABLE_ENTRIES: u32 = 50;
+const BODY_NAME: &str = "message.html";
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::SendNewMailRequest => send_new(service, request, call).await,
@@ -242,15 +243,36 @@ impl Service {
                 }
             }
             let links = &self.context.links;
-            let owner = ticket.identity();
-            let file = links.files.get()?.put_mail(&owner, "message.html", html.into()).await?;
-            links.kept_files.get()?.keep(&owner, &file.id, &ticket.ticket_id).await?;
+            let (files, owner, html) = (links.files.get()?, ticket.identity(), html.into());
+            mail.small_body = files.small_mail(BODY_NAME, &html);
+            let file = match &mail.small_body {
+                Some(small) => small.attachment.clone(),
+                None => {
+                    let id = files.put_mail(&owner, BODY_NAME, html).await?.id;
+                    links.kept_files.get()?.keep(&owner, &id, &ticket.ticket_id).await?
+                }
+            };
             mail.headers.has_html = true;
             mail.outbox.html_file_id.clone_from(&file.id);
             mail.parts = MailParts { html_file_id: file.id, ..MailParts::default() };
         }
         mail.undo_until_ms = self.context.now_ms() + UNDO_MS;
         Ok(())
+    }
+
+    /// Returns the writes that store the body of a comment's mail, unless that is stored already.
+    pub(crate) async fn body_writes(
+        &self,
+        ticket: &Ticket,
+        comment: &Comment,
+    ) -> Result<Transaction, Refusal> {
+        let mut writes = Transaction::default();
+        if let Some(body) = comment.mail.as_ref().and_then(|mail| mail.small_body.as_ref()) {
+            let (cell, id) = self.locate(&ticket.ticket_id)?;
+            let files = self.context.links.files.get()?;
+            files.add_small(&mut writes, cell, &ticket.identity(), body, &id).await?;
+        }
+        Ok(writes)
     }
 
     async fn forwarded(
@@ -367,7 +389,9 @@ async fn send_new(
         record.ticket.get_or_insert_default().ticket_id = service.next_id(cell).await?;
         let mut comment = service.checked_reply(&record, &given, &mail, caller).await?;
         comment.message_id.clone_from(&request.request_id);
+        let body = service.body_writes(record.ticket(), &comment).await?;
         let mut edit = Edit::create(&policy, record, &changes, Actor::of(caller, &policy));
+        edit.writes.append(body);
         let sequence = edit.comment(&comment)?;
         let (writes, ticket) = service.finish(edit)?;
         let entry = Some(v1::TicketEntry { sequence, ..v1::TicketEntry::default() });

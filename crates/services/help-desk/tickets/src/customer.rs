@@ -26,8 +26,10 @@ const LISTED_MAX: usize = 50;
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListMyTicketsRequest => list(service, call).await,
     v1::GetMyTicketRequest => get(service, request, call).await,
-    v1::MarkMyTicketReadRequest => mark_read(service, request, call).await,
-    v1::ReplyToMyTicketRequest => reply(service, request, call).await,
+    v1::MarkMyTicketReadRequest where cell = service.cell_of(&request.ticket_id)
+        => mark_read(service, request, call).await,
+    v1::ReplyToMyTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => reply(service, request, call).await,
 });
 
 pub(crate) fn identity_of(caller: &Principal) -> Address {

@@ -25,7 +25,8 @@ use crate::{Service, Shared};
 const REASON_BYTES_MAX: usize = 300;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::CancelReplyRequest => cancel(service, request, call).await,
+    v1::CancelReplyRequest where cell = service.cell_of(&request.ticket_id)
+        => cancel(service, request, call).await,
 });
 
 /// Returns a report's state and reason.
@@ -228,13 +229,14 @@ impl Service {
         id: &str,
         sequence: u32,
         delivery: &Delivery,
-    ) -> Result<(), Refusal> {
+        along: Option<(u32, &Transaction)>,
+    ) -> Result<bool, Refusal> {
         retry_on_conflict!({
             let Some((cell, found)) = self.find(id).await? else {
-                return Ok(());
+                return Ok(false);
             };
             let Some(read) = self.entry(cell, &found.value.id(), sequence).await? else {
-                return Ok(());
+                return Ok(false);
             };
             let mut others = Vec::new();
             for other in &read.value.mailed_sequences {
@@ -249,15 +251,19 @@ impl Service {
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::system());
             if !edit.report(&read, &others, delivery) {
-                return Ok(());
+                return Ok(false);
             }
             if let Some(undo) = &rollback {
                 edit.discount_reply(undo);
             }
             let (mut writes, _) = self.finish(edit)?;
             writes.use_reserve();
+            let along = along.filter(|(own_cell, _)| *own_cell == cell);
+            if let Some((_, own)) = along {
+                writes.append(own.clone());
+            }
             if self.context.store.commit(cell, writes).await?.is_some() {
-                return Ok(());
+                return Ok(along.is_some());
             }
         })
     }

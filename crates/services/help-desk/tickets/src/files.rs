@@ -2,7 +2,7 @@
 //!
 //! An upload path is `/ticket-files/` and then, in Base64, the key's ID, an HMAC and the grant.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,9 @@ use requests::errors::{
     reason_text, refusal,
 };
 use serde_json::json;
-use service_kit::{Address, Entity as _, FileKeepers, MINUTE_MS, not_allowed, principal, require};
+use service_kit::{
+    Address, Entity as _, FileKeepers, MINUTE_MS, Transaction, not_allowed, principal, require,
+};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -85,7 +87,50 @@ impl Service {
         content: &EntryRecord,
         ticket_id: &str,
     ) -> Result<(), Refusal> {
-        let ids = content.file_ids();
+        self.keep_each(owner, content.file_ids(), ticket_id).await
+    }
+
+    /// Like [`Self::keep_existing`], for several entries of `source` at the same time.
+    pub(crate) async fn keep_copied(
+        &self,
+        source: &Ticket,
+        entries: &[EntryRecord],
+        ticket_id: &str,
+    ) -> Result<(), Refusal> {
+        let mut by_owner = BTreeMap::<Address, BTreeSet<&String>>::new();
+        for content in entries {
+            by_owner.entry(content.owner_in(source)).or_default().extend(content.file_ids());
+        }
+        for (owner, ids) in by_owner {
+            self.keep_each(&owner, ids, ticket_id).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::keep_existing`], but as far as possible in a transaction of the ticket's `cell`.
+    pub(crate) async fn keep_with(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        ticket: &Ticket,
+        content: &EntryRecord,
+    ) -> Result<(), Refusal> {
+        let ids = Vec::from_iter(content.file_ids().into_iter().cloned());
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let (owner, ticket_id) = (ticket.identity(), &ticket.ticket_id);
+        let files = self.context.links.kept_files.get()?;
+        let others = files.keep_with(writes, cell, &owner, ids, ticket_id).await?;
+        self.keep_each(&owner, others.iter().collect(), ticket_id).await
+    }
+
+    async fn keep_each(
+        &self,
+        owner: &Address,
+        ids: BTreeSet<&String>,
+        ticket_id: &str,
+    ) -> Result<(), Refusal> {
         if ids.is_empty() {
             return Ok(());
         }

@@ -2,8 +2,9 @@
 //!
 //! While a node has streams, it runs one `watcher`. The watcher has a `follower` for each cell, which
 //! reads the `changes` from a replica and hands them to every `subscriber`. A subscriber keeps what
-//! its caller may see and has in `focus` until the client reads it. `topics` maps the records of other
-//! services to the lists that show them, and `presence` shares the open tickets between nodes.
+//! its caller may see and has in `focus` until the client reads it, and adjusts the `view_counts`.
+//! `topics` maps the records of other services to the lists that show them, and `presence` shares the
+//! open tickets between nodes.
 //!
 //! Invariants: a client receives a change or else a `reset`. It learns a ticket's ID only if it may
 //! see the ticket, or could until this change. Following changes needs no quorum.
@@ -15,6 +16,7 @@ mod follower;
 mod presence;
 mod subscriber;
 pub(crate) mod topics;
+mod view_counts;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -41,8 +43,9 @@ use self::changes::ChangeReader;
 use self::focus::RecentChanges;
 use self::presence::OpenTicket;
 use self::subscriber::Subscriber;
+use self::view_counts::ViewCounter;
 use crate::stored::replica_query::Kind;
-use crate::stored::{NodePresence, ReplicaQuery};
+use crate::stored::{NodePresence, ReplicaAnswer, ReplicaQuery};
 use crate::v1::{self, WatchInboxResponse};
 use crate::{Shared, replica, views};
 
@@ -97,6 +100,23 @@ impl Inbox {
     fn subscribers(&self) -> Vec<Arc<Subscriber>> {
         self.streams.lock().by_id.values().cloned().collect()
     }
+
+    /// Answers a query from this node's replica.
+    async fn answer(&self, query: &ReplicaQuery) -> Result<ReplicaAnswer, Refusal> {
+        let service = &self.service;
+        match &query.kind {
+            Some(Kind::Changes(wanted)) => {
+                self.changes.read(&service.context, query.cell, wanted.after).await
+            }
+            Some(Kind::CountsAtRevision(views)) => {
+                let records = self.changes.find(query.cell, query.min_revision);
+                let records = records.ok_or_else(|| not_leader(None))?;
+                let counts = replica::count_views(service, query.cell, records, views).await?;
+                Ok(ReplicaAnswer { counts, ..ReplicaAnswer::default() })
+            }
+            _ => replica::answer(service, query).await,
+        }
+    }
 }
 
 #[async_trait::async_trait]
@@ -107,13 +127,7 @@ impl PeerHandler for Inbox {
         if !context.store.replica(query.cell).is_some_and(|replica| replica.is_leader()) {
             return Err(not_leader(None));
         }
-        let answer = match &query.kind {
-            Some(Kind::Changes(wanted)) => {
-                self.changes.read(context, query.cell, wanted.after).await
-            }
-            _ => replica::answer(&self.service, &query).await,
-        };
-        Ok(encode(&answer?))
+        Ok(encode(&self.answer(&query).await?))
     }
 }
 
@@ -172,8 +186,8 @@ fn open(inbox: &Arc<Inbox>, call: &ForwardCall) -> Result<Responses<WatchInboxRe
     let caller = principal(call)?;
     let service = &inbox.service;
     let env = &service.context.env;
-    let views = views::local(service, caller)?;
-    let subscriber = Arc::new(Subscriber::new(caller.clone(), service.policy()?, views));
+    let counter = ViewCounter::new(views::local(service, caller)?, &service.context.store.cells());
+    let subscriber = Arc::new(Subscriber::new(caller.clone(), service.policy()?, counter));
     let id = env.random.uuid();
     let mut streams = inbox.streams.lock();
     streams.by_id.insert(id.clone(), subscriber.clone());

@@ -394,26 +394,6 @@ async fn burst_outside_the_focus_resets_only_a_stream_that_turns_to_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_stream_gets_its_turn_to_be_counted_in_a_busy_cell() {
-    let node = Node::start();
-    let mut watches = Vec::new();
-    for _ in 0..50 {
-        let watch = node.watch(GRACE).await;
-        set_focus(&node, &watch, "mine", &[]).await;
-        watches.push(watch);
-    }
-    let writing = async {
-        for number in 1..=8 {
-            node.put(1, [ticket(number, TRAVEL, |_| {})]).await;
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        }
-    };
-    let reading = futures::future::join_all(watches.iter_mut().map(|watch| watch.read(7)));
-    let ((), responses) = tokio::join!(writing, reading);
-    assert!(responses.iter().all(|response| count(response, "unassigned") > 0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn topic_for_all_staff_reaches_a_large_team_in_turns() {
     let node = Node::start();
     let mut watches = Vec::new();

@@ -101,12 +101,16 @@ impl Timer for Jobs {
         Job::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Job>::decode(due)?;
         let mut job = due.value.clone();
         let mut writes = Transaction::default();
         // An edit can add the job again while it runs.
-        writes.require_unchanged(&due).use_reserve();
+        writes.require_unchanged(&due).use_reserve().may_wait();
         let result = match job.kind() {
             // The end of a wrap-up has a built-in rule, and so no trigger.
             JobKind::ApplyRule if job.trigger() == RuleTrigger::Unspecified => {

@@ -63,6 +63,8 @@ mod import_test;
 mod imported;
 mod inbox;
 #[cfg(test)]
+mod inbox_counts_test;
+#[cfg(test)]
 mod inbox_test;
 mod jobs;
 mod lifecycle;
@@ -288,6 +290,18 @@ impl Service {
         } else {
             Err(not_found(TicketRecord::KIND, &id))
         }
+    }
+
+    /// Returns the cell whose leader changes a ticket.
+    fn cell_of(&self, id: &str) -> Option<u32> {
+        self.locate(id).ok().map(|(cell, _)| cell)
+    }
+
+    /// Returns the cell that has all of these tickets, if one does.
+    fn common_cell<'a>(&self, ids: impl Iterator<Item = &'a String>) -> Option<u32> {
+        let mut cells = ids.map(|id| self.cell_of(id));
+        let first = cells.next()?;
+        first.filter(|_| cells.all(|cell| cell == first))
     }
 
     /// Returns a ticket and its cell, without an access check.

@@ -179,15 +179,14 @@ impl Service {
         Ok(())
     }
 
-    /// Keeps the files of an entry that a ticket is about to get, and resolves its relation.
-    pub(crate) async fn prepare(
+    /// Resolves the relation of an entry that a ticket is about to get.
+    pub(crate) async fn resolve_relation(
         &self,
         cell: u32,
         ticket: &v1::Ticket,
         content: &mut EntryRecord,
     ) -> Result<(), Refusal> {
         let id = &ticket.ticket_id;
-        self.keep_existing(&ticket.identity(), content, id).await?;
         let Some(relation) = &mut content.entry_mut().relation else {
             return Ok(());
         };
@@ -332,7 +331,8 @@ impl Service {
         if content.entry().relation.is_some() && !ticket.conversation_id.is_empty() {
             self.sync_open(id, &ticket.conversation_id).await?;
         }
-        self.prepare(cell, ticket, &mut content).await?;
+        self.keep_existing(&ticket.identity(), &content, &ticket.ticket_id).await?;
+        self.resolve_relation(cell, ticket, &mut content).await?;
         if actor.kind == ActorKind::Customer {
             self.identify_sender(ticket, &mut content).await?;
         }
@@ -560,8 +560,9 @@ impl Tickets for Service {
         id: &str,
         sequence: u32,
         delivery: &Delivery,
-    ) -> Result<(), Refusal> {
-        self.record_delivery(id, sequence, delivery).await
+        along: Option<(u32, &Transaction)>,
+    ) -> Result<bool, Refusal> {
+        self.record_delivery(id, sequence, delivery, along).await
     }
 
     async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal> {

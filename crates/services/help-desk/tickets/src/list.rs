@@ -12,7 +12,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
 use service_kit::{
-    CELL_WAIT, Entity, Run, Scan, SearchHit, check_time_token, merge_runs, principal,
+    CELL_WAIT, Entity, Run, Scan, SearchHit, check_time_token, conversation_cell, merge_runs,
+    principal,
 };
 use ticket_records::criteria::Criteria;
 use ticket_records::entities::{newest_entries, part_id};
@@ -30,9 +31,14 @@ const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
 const JOINED_QUERY_BYTES_MAX: usize = 256;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::GetTicketRequest => get(service, request, call).await,
+    v1::GetTicketRequest where cell = cell_of(service, request)
+        => get(service, request, call).await,
     v1::ListTicketsRequest => list(service, request, call).await,
 });
+
+fn cell_of(service: &Service, request: &v1::GetTicketRequest) -> Option<u32> {
+    service.cell_of(&request.ticket_id).or_else(|| conversation_cell(&request.conversation_id))
+}
 
 /// Validates and normalizes a filter.
 pub(crate) fn check_filter(filter: &mut TicketFilter) -> Result<(), Refusal> {

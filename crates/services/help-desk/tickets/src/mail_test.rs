@@ -130,7 +130,7 @@ async fn neither_a_resolution_nor_a_failed_reply_is_a_first_response() {
     assert_eq!(state().await, SlaState::Met);
     let bounce = Delivery::Failed("no such user".to_owned());
     for _ in 0..2 {
-        fixture.service.report_delivery(&id, entry.sequence, &bounce).await.unwrap();
+        fixture.service.report_delivery(&id, entry.sequence, &bounce, None).await.unwrap();
     }
     assert_eq!(state().await, SlaState::Running);
     assert_eq!(fixture.wait_states(&id), [WaitState::Waiting]);
@@ -159,7 +159,7 @@ async fn two_replies_that_never_arrive_are_no_first_response() {
                 fixture.call(GRACE, undo).await.unwrap();
             } else {
                 let bounce = Delivery::Failed("no such user".to_owned());
-                fixture.service.report_delivery(&id, sequence, &bounce).await.unwrap();
+                fixture.service.report_delivery(&id, sequence, &bounce, None).await.unwrap();
             }
             fixture.pass(0).await;
             states.push(fixture.ticket(&id).await.sla.unwrap().first_response.unwrap().state());
@@ -264,7 +264,7 @@ async fn failed_copies_are_remarks_on_a_sent_mail() {
     let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
     let copy = |name: &str| service_kit::Delivery::CopiesFailed(name.to_owned());
     for report in [copy("bob"), service_kit::Delivery::Sent, copy("cat"), copy("bob")] {
-        fixture.service.report_delivery(&id, entry.sequence, &report).await.unwrap();
+        fixture.service.report_delivery(&id, entry.sequence, &report, None).await.unwrap();
     }
     let found = fixture.read("root", &id).await.unwrap();
     let reply = found.entries.iter().find(|other| other.sequence == entry.sequence).unwrap();

@@ -83,7 +83,7 @@ async fn answers_from_before_the_confirmation_leave_together_and_bounce_together
     assert_eq!(fixture.service.thread(&id).await.unwrap().unwrap().participants, [ANN]);
 
     let bounce = Delivery::Failed("no such user".to_owned());
-    fixture.service.report_delivery(&id, mail.sequence, &bounce).await.unwrap();
+    fixture.service.report_delivery(&id, mail.sequence, &bounce, None).await.unwrap();
     assert_eq!(states(&fixture, &id).await, [ReplyState::Failed; 2]);
     assert!(fixture.ticket(&id).await.is_workable());
 }
@@ -172,7 +172,7 @@ async fn verified_identity_needs_no_confirmation() {
     let fixture = Fixture::start();
     let id = fixture.create(|request| request.customer = "vera".to_owned()).await;
     let entry = fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap().entry.unwrap();
-    fixture.service.report_delivery(&id, entry.sequence, &Delivery::InWidget).await.unwrap();
+    fixture.service.report_delivery(&id, entry.sequence, &Delivery::InWidget, None).await.unwrap();
     fixture.pass(3).await;
     assert_eq!(mails(&fixture, &id).pop().unwrap().recipient, Some(address("mail-us", VERA)));
     assert!(set(&fixture, vera(), VERA).await.unwrap().confirmed);

@@ -33,8 +33,10 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 const MERGED_SENDERS_MAX: usize = 30;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::MergeTicketsRequest => merge(service, request, call).await,
-    v1::SplitTicketRequest => split(service, request, call).await,
+    v1::MergeTicketsRequest where cell = service.cell_of(&request.ticket_id)
+        => merge(service, request, call).await,
+    v1::SplitTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => split(service, request, call).await,
 });
 
 /// Returns true for one identity, and for one address that writes to two mailboxes.
@@ -351,13 +353,13 @@ impl Service {
             if is_full || value.entry().sequence > source.last_sequence {
                 break;
             }
-            self.keep_existing(&value.owner_in(source.ticket()), &value, &target_id).await?;
             sequence = value.entry().sequence;
             batch.push(value);
         }
         if batch.is_empty() {
             return Ok(Some(true));
         }
+        self.keep_copied(source.ticket(), &batch, &target_id).await?;
         let policy = self.policy()?;
         let mut edit = Edit::new(&policy, target, Actor::system());
         for content in &batch {

@@ -82,7 +82,7 @@ async fn wait_of_the_remaining_ticket_outlasts_a_merge_and_a_failed_reply() {
     let reply = fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap().entry.unwrap();
     fixture.pass(0).await;
     let bounce = Delivery::Failed("no such user".to_owned());
-    fixture.service.report_delivery(&kept, reply.sequence, &bounce).await.unwrap();
+    fixture.service.report_delivery(&kept, reply.sequence, &bounce, None).await.unwrap();
     fixture.pass(0).await;
     fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap();
     assert_eq!(fixture.wait_states(&kept), [service_kit::WaitState::Answered]);
@@ -104,7 +104,7 @@ async fn copy_of_a_reply_shows_what_becomes_of_the_original() {
     assert_eq!(copied_reply(&fixture, &kept).await.delivery.unwrap().state(), ReplyState::Queued);
     let bounce = Delivery::Failed("no such user".to_owned());
     for (report, state) in [(Delivery::Sent, ReplyState::Sent), (bounce, ReplyState::Failed)] {
-        fixture.service.report_delivery(&merged, reply.sequence, &report).await.unwrap();
+        fixture.service.report_delivery(&merged, reply.sequence, &report, None).await.unwrap();
         assert_eq!(copied_reply(&fixture, &kept).await.delivery.unwrap().state(), state);
     }
 }

@@ -19,7 +19,7 @@ use types::routing_config::{QueueStaff, Residency, RoutingConfig};
 use crate::stored::{Notification, TicketRecord};
 use crate::v1::{
     ListTicketViewsRequest, ListTicketsRequest, NotificationKind, Ticket, TicketFilter,
-    TicketNotification, TicketStatus, WatchInboxRequest, WatchInboxResponse,
+    TicketNotification, TicketStatus, TicketView, WatchInboxRequest, WatchInboxResponse,
 };
 
 /// An agent at the site `iad`, who serves [`TRAVEL`].
@@ -178,7 +178,8 @@ impl Node {
         let (_, open) = streams.find(|(path, _)| *path == WatchInboxRequest::PATH).unwrap();
         let principal = Some(Box::new(STAFF.principal(user)));
         let responses = open(&ForwardCall { principal, ..ForwardCall::default() }).unwrap();
-        let mut watch = Watch { responses, opening: WatchInboxResponse::default() };
+        let mut watch =
+            Watch { responses, opening: WatchInboxResponse::default(), views: Vec::new() };
         watch.opening = watch.read(6).await;
         watch
     }
@@ -188,6 +189,8 @@ pub(crate) struct Watch {
     responses: Responses<bytes::Bytes>,
     /// What the stream has sent in its first seconds.
     pub(crate) opening: WatchInboxResponse,
+    /// The views as a client has them after the responses so far.
+    pub(crate) views: Vec<TicketView>,
 }
 
 impl Watch {
@@ -196,12 +199,25 @@ impl Watch {
         let deadline = Instant::now() + Duration::from_secs(seconds);
         let mut all = Vec::new();
         while let Ok(response) = timeout_at(deadline, self.responses.next()).await {
-            all.push(decode_response(response.unwrap()).unwrap());
+            let response = decode_response(response.unwrap()).unwrap();
+            self.apply_counts(&response);
+            all.push(response);
         }
         all
     }
 
-    /// Returns the responses of the next seconds as one.
+    fn apply_counts(&mut self, response: &WatchInboxResponse) {
+        if !response.views.is_empty() {
+            self.views.clone_from(&response.views);
+        }
+        for (view_id, count) in &response.counts {
+            let view = self.views.iter_mut().find(|view| view.view_id == *view_id).unwrap();
+            view.count = *count;
+            view.has_more = response.has_more.contains(view_id);
+        }
+    }
+
+    /// Returns the responses of the next seconds as one. It has all views if a count has changed.
     pub(crate) async fn read(&mut self, seconds: u64) -> WatchInboxResponse {
         let mut merged = WatchInboxResponse::default();
         for response in self.responses(seconds).await {
@@ -212,8 +228,8 @@ impl Watch {
             merged.presence = response.presence.or(merged.presence);
             merged.chat_waits = response.chat_waits.or(merged.chat_waits);
             merged.missing_cells = response.missing_cells;
-            if !response.views.is_empty() {
-                merged.views = response.views;
+            if !response.views.is_empty() || !response.counts.is_empty() {
+                merged.views.clone_from(&self.views);
             }
         }
         merged

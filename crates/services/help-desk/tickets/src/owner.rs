@@ -15,7 +15,8 @@ use crate::v1::{self, ActorKind, NotificationKind, TicketChanges};
 use crate::{Service, Shared};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::PickTicketRequest => pick(service, request, call).await,
+    v1::PickTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => pick(service, request, call).await,
 });
 
 impl Edit<'_> {

@@ -93,7 +93,14 @@ impl Planner {
 /// Follows the configuration until the node stops.
 pub(crate) async fn run(service: Shared) {
     let mut planner = Planner::default();
-    while service.context.stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
+    let clock = &service.context.env.timer_clock;
+    while service
+        .context
+        .stop
+        .run_until_cancelled(clock.wait_for_poll(CHECK_INTERVAL))
+        .await
+        .is_some()
+    {
         if let Err(refused) = planner.check(&service) {
             let reason = refused.reason().as_str_name();
             tracing::debug!(reason, "failed to read the configuration of tickets");

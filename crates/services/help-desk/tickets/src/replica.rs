@@ -2,8 +2,8 @@
 //! leader's, through a peer call.
 //!
 //! A view takes many short lookups, which would each need a quorum as queries to the store. A
-//! replica makes them in one snapshot. A read is linearizable if it names the leader's current
-//! revision, as [`ask_current`] does.
+//! replica makes them in one snapshot. A read is as recent as any other of its request if it names the
+//! revision that one of those has found, as [`ask_current`] does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,25 +39,21 @@ const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
 
 type AnswerFuture<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
 
-/// Runs a read that sees every acknowledged write, at the cost of one quorum read.
+/// Runs a read that is as recent as a query to the store.
 pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFuture<'_> {
     Box::pin(async move {
         // Every query returns the revision, and this one needs no disk.
         let barrier = Query::Receipt(METHOD.to_owned());
         let min_revision = service.context.store.query(cell, barrier, None).await?.revision;
-        ask(service, &ReplicaQuery { cell, min_revision, kind: Some(kind) }, "").await
+        ask(service, &ReplicaQuery { cell, min_revision, kind: Some(kind) }).await
     })
 }
 
-/// Runs a read without a quorum. `leader` is the node that has last led the cell, or empty.
-pub(crate) async fn ask(
-    service: &Service,
-    query: &ReplicaQuery,
-    leader: &str,
-) -> Result<ReplicaAnswer, Refusal> {
+/// Runs a read without a quorum.
+async fn ask(service: &Service, query: &ReplicaQuery) -> Result<ReplicaAnswer, Refusal> {
     match answer(service, query).await {
         Ok(answer) => Ok(answer),
-        Err(_) => ask_leader(&service.context, query, leader, CELL_WAIT).await,
+        Err(_) => ask_leader(&service.context, query, "", CELL_WAIT).await,
     }
 }
 
@@ -110,7 +106,7 @@ fn read_page(records: &Snapshot, policy: &Policy, query: PageQuery) -> Result<Ti
     scan::page(records, &criteria, &query.page_token, query.size as usize)
 }
 
-/// Answers a query from this node's replica. The inbox answers those for changes.
+/// Answers a query from this node's replica. The inbox answers those that follow changes.
 pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> AnswerFuture<'a> {
     Box::pin(async move {
         let context = &service.context;
@@ -130,7 +126,7 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
             Some(Kind::Counts(views)) => {
                 answer.counts = count_views(service, query.cell, records, views).await?;
             }
-            Some(Kind::Changes(_)) | None => {}
+            Some(Kind::Changes(_) | Kind::CountsAtRevision(_)) | None => {}
         }
         Ok(answer)
     })
@@ -151,7 +147,7 @@ async fn count_hits(
 }
 
 /// Counts the views of a query in a snapshot of a cell.
-async fn count_views(
+pub(crate) async fn count_views(
     service: &Service,
     cell: u32,
     records: Records,

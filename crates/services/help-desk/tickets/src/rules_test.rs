@@ -152,7 +152,7 @@ async fn request_is_not_buried_by_a_reply_that_does_not_arrive() {
     assert_eq!(fixture.ticket(&id).await.status(), Status::Resolved);
     let reply = fixture.sent().into_iter().find(|message| message.text == "See our guide").unwrap();
     let skipped = Delivery::Skipped("too many automatic messages".to_owned());
-    fixture.service.report_delivery(&id, reply.sequence, &skipped).await.unwrap();
+    fixture.service.report_delivery(&id, reply.sequence, &skipped, None).await.unwrap();
     let ticket = fixture.ticket(&id).await;
     assert_eq!(ticket.status(), Status::Open);
     assert_eq!(ticket.sla.unwrap().first_response.unwrap().state(), SlaState::Running);

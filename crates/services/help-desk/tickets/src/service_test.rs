@@ -627,7 +627,7 @@ async fn retention_and_erasure_leave_nothing_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn numbers_continue_after_a_restart() {
+async fn restart_skips_at_most_a_block_of_numbers() {
     let fixture = Fixture::start();
     for expected in ["T1-1001", "T1-1002", "T1-1003"] {
         assert_eq!(fixture.service.next_id(1).await.unwrap(), expected);
@@ -635,5 +635,5 @@ async fn numbers_continue_after_a_restart() {
     }
     let restarted =
         crate::Service::new(fixture.service.context.clone(), fixture.service.staff.clone());
-    assert_eq!(restarted.next_id(1).await.unwrap(), "T1-1004");
+    assert_eq!(restarted.next_id(1).await.unwrap(), "T1-1011");
 }

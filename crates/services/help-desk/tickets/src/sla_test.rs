@@ -138,7 +138,7 @@ async fn late_bounce_restores_the_first_wait_and_retracts_the_next() {
     fixture.pass(2 * DAY).await;
     write(&fixture, "a", "two").await;
     let bounce = Delivery::Failed("mailbox full".to_owned());
-    fixture.service.report_delivery(&id, reply.sequence, &bounce).await.unwrap();
+    fixture.service.report_delivery(&id, reply.sequence, &bounce, None).await.unwrap();
     fixture.pass(0).await;
     assert_eq!(fixture.ticket(&id).await.waiting_since_wall_ms, since_ms);
     assert_eq!(hours_to_reply(&fixture, &id).await, 24);

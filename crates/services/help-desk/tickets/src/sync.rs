@@ -78,6 +78,10 @@ impl Timer for SyncTimer {
         SyncTask::KIND
     }
 
+    fn reads_as_leader(&self) -> bool {
+        true
+    }
+
     fn horizon_ms(&self) -> Option<u64> {
         Some(RETRY.delay_ms_max)
     }
@@ -102,7 +106,7 @@ impl Timer for SyncTimer {
             }
             _ => writes.require_unchanged(&due).delete::<SyncTask>(id),
         };
-        writes.use_reserve();
+        writes.use_reserve().may_wait();
         self.0.context.store.commit(cell, writes).await.map(drop)
     }
 }
@@ -395,6 +399,7 @@ impl Service {
         if let Some(cursor) = cursor.filter(|cursor| position.batch.is_known(cursor)) {
             return Ok(Step::unchanged(Some(cursor.ticket_id.clone())));
         }
+        self.context.store.before_write().await;
         let channel = self.context.links.channels.get()?.info(&conversation.account);
         let mut guard = Transaction::default();
         if cursor.is_none() && joins_latest(conversation, channel.as_ref()) {
@@ -551,13 +556,33 @@ impl Service {
         })
     }
 
+    /// Looks up what a batch's pieces refer to, and makes `writes` keep their files.
+    async fn complete_pieces(
+        &self,
+        position: &mut Position,
+        record: &TicketRecord,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let ticket = record.ticket();
+        for piece in &mut position.batch.pieces {
+            self.keep_with(writes, position.cell, ticket, &piece.content).await?;
+            self.resolve_relation(position.cell, ticket, &mut piece.content).await?;
+            self.identify_sender(ticket, &mut piece.content).await?;
+        }
+        let is_reply = |piece: &Piece| matches!(piece.origin(), Some((ActorKind::Staff, _)));
+        if position.batch.pieces.iter().any(is_reply) && ticket.channel() == TicketChannel::Email {
+            position.batch.earlier = self.latest_entries(record).await?;
+        }
+        Ok(())
+    }
+
     /// Copies a batch into the ticket that was found, or else into a new one.
     async fn commit_batch(
         &self,
         mut position: Position,
         found: Option<Stored<TicketRecord>>,
         channel: Option<ChannelInfo>,
-        writes: Transaction,
+        mut writes: Transaction,
         options: Options<'_>,
     ) -> Result<Step, Refusal> {
         let envelope_ids = self.open_envelopes(position.home, &mut position.batch).await?;
@@ -569,15 +594,7 @@ impl Service {
         if found.is_some() && position.batch.conversation.asynchronous {
             self.find_repeats(&mut position, &ticket_id).await?;
         }
-        for piece in &mut position.batch.pieces {
-            self.prepare(position.cell, record.ticket(), &mut piece.content).await?;
-            self.identify_sender(record.ticket(), &mut piece.content).await?;
-        }
-        let is_reply = |piece: &Piece| matches!(piece.origin(), Some((ActorKind::Staff, _)));
-        let has_reply = position.batch.pieces.iter().any(is_reply);
-        if has_reply && record.ticket().channel() == TicketChannel::Email {
-            position.batch.earlier = self.latest_entries(&record).await?;
-        }
+        self.complete_pieces(&mut position, &record, &mut writes).await?;
         let Position { home, cell, cursor: read, batch } = position;
         let conversation = &batch.conversation;
         let mut cursor = read.as_ref().map(|read| read.value.clone()).unwrap_or_default();

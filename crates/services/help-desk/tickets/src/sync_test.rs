@@ -233,11 +233,11 @@ async fn held_reply_is_shown_and_its_failure_reopens_the_ticket() {
     let (_, id) = ask(&fixture, MESSENGER).await;
     let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
     let held = Delivery::Held("the reply window has ended".to_owned());
-    fixture.service.report_delivery(&id, entry.sequence, &held).await.unwrap();
+    fixture.service.report_delivery(&id, entry.sequence, &held, None).await.unwrap();
     assert!(fixture.ticket(&id).await.undelivered);
     fixture.pass(7 * DAY).await;
     for report in [Delivery::Failed("too late".to_owned()), Delivery::Sent] {
-        fixture.service.report_delivery(&id, entry.sequence, &report).await.unwrap();
+        fixture.service.report_delivery(&id, entry.sequence, &report, None).await.unwrap();
     }
     fixture.pass(0).await;
     let ticket = fixture.ticket(&id).await;
@@ -289,7 +289,7 @@ async fn reply_that_fails_before_its_retry_does_not_resolve_the_ticket() {
     fixture.pass(0).await;
     let failed = Delivery::Failed("blocked".to_owned());
     let sequence = fixture.sent()[0].sequence;
-    fixture.service.report_delivery(&id, sequence, &failed).await.unwrap();
+    fixture.service.report_delivery(&id, sequence, &failed, None).await.unwrap();
     let retry =
         ReplyToTicketRequest { request_id: "once".to_owned(), ..answer(&id, Status::Resolved) };
     assert!(fixture.call(GRACE, retry).await.unwrap().ticket.unwrap().is_workable());
@@ -421,7 +421,7 @@ async fn failed_reply_replaces_the_conversation_that_it_had_answered() {
     fixture.engine.say(&first, By::Supervisor, "sam", "Tonight");
     fixture.pass(0).await;
     let failed = Delivery::Failed("blocked".to_owned());
-    fixture.service.report_delivery(&id, fixture.sent()[0].sequence, &failed).await.unwrap();
+    fixture.service.report_delivery(&id, fixture.sent()[0].sequence, &failed, None).await.unwrap();
     fixture.pass(0).await;
     let [next] = <[_; 1]>::try_from(fixture.engine.list(false)).unwrap();
     assert!(next.conversation_id != first && !next.unrouted);

@@ -31,9 +31,13 @@ use crate::v1::{
 use crate::{Service, Shared, bulk};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::UpdateTicketRequest => update(service, request, call).await,
-    v1::BulkUpdateTicketsRequest => bulk_update(service, request, call).await,
-    v1::ReplyToTicketRequest => reply(service, request, call).await,
+    v1::UpdateTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => update(service, request, call).await,
+    v1::BulkUpdateTicketsRequest
+        where cell = service.common_cell(request.tickets.iter().map(|target| &target.ticket_id))
+        => bulk_update(service, request, call).await,
+    v1::ReplyToTicketRequest where cell = service.cell_of(&request.ticket_id)
+        => reply(service, request, call).await,
 });
 
 /// Validates changes, including the problem and the conversation that they link.
@@ -350,9 +354,11 @@ impl Service {
         let (cell, found) = self.read(&update.ticket_id).await?;
         let reply = prepared.comment.as_ref().filter(|comment| comment.is_public);
         let mut copied = None;
+        let mut body = Transaction::default();
         if let Some(reply) = reply {
             let id = found.value.id();
             copied = self.message(cell, &id, ActorKind::Staff, &reply.message_id).await?;
+            body = self.body_writes(found.value.ticket(), reply).await?;
         }
         let policy = self.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
@@ -376,6 +382,7 @@ impl Service {
         let added = prepared.comment.as_ref().filter(|_| copied.is_none());
         if let Some(comment) = added {
             sequence = Some(edit.comment(comment)?);
+            edit.writes.append(body);
         }
         let mut changes = update.changes.clone();
         let was_released = prepared.takes_from.as_ref() == Some(&edit.ticket.assignee);

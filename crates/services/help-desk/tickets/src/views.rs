@@ -114,10 +114,11 @@ async fn list(
     let query = CountQuery { callers: vec![counts::caller_views(caller, &views)] };
     let count = |cell| replica::ask_current(service, cell, Kind::Counts(query.clone()));
     let answers = service.context.store.ask_cells(count).await;
-    for in_cell in answers.found.iter().flat_map(|answer| &answer.counts) {
-        for (view, count) in views.iter_mut().zip(&in_cell.views) {
-            counts::add(view, count);
-        }
+    for (position, view) in views.iter_mut().enumerate() {
+        let cells = answers.found.iter().flat_map(|answer| &answer.counts);
+        let total = counts::total(cells.filter_map(|cell| cell.views.get(position).copied()));
+        view.count = total.count;
+        view.has_more = total.has_more;
     }
     Ok(v1::ListTicketViewsResponse { views, missing_cells: answers.missing_cells })
 }

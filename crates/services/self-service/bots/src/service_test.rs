@@ -116,7 +116,7 @@ impl World {
         }
         if !call.attached_txn.is_empty() {
             let txn = self.memory.decode_txn(&call.attached_txn).unwrap();
-            let committed = self.memory.commit(1, txn).await?;
+            let committed = self.memory.commit(1, txn, false).await?;
             committed.map_err(|_| refusal(ErrorReason::Conflict, "conflict"))?;
         }
         self.with(id, |conversation| match request.action.clone().unwrap() {

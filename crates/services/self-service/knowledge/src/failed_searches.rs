@@ -21,8 +21,9 @@ use requests::normalize;
 use serde_json::{Value, json};
 use service_kit::{
     ArticleMatch, ArticleVerdict, DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData,
-    Scan, Transaction, principal,
+    Scan, ServiceContext, Transaction, principal,
 };
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::catalog::Search;
@@ -109,6 +110,26 @@ fn owned_by(subject: &DataSubject) -> Scan {
     Scan::index_key(FailedSearch::KIND, &identity_id(&identity.account, &identity.customer))
 }
 
+async fn store_failure(context: &ServiceContext, failed: FailedSearch) -> Result<(), Refusal> {
+    let store = &context.store;
+    let cluster = &context.cluster;
+    let is_local = |cell: &u32| store.replica(*cell).is_some();
+    let cell = if failed.account.is_empty() {
+        (store.cells().into_iter().find(is_local))
+            .or(cluster.first_cell())
+            .ok_or_else(no_routing_config)?
+    } else {
+        // The query stands in for the customer, so that its repeats reach one cell.
+        cluster.cell_for_customer(&failed.account, &failed.id())?
+    };
+    let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
+    let counted = failed.counted_with(earlier.as_ref().map(|stored| &stored.value));
+    // The count is approximate, so a conflict is not retried.
+    let mut writes = Transaction::default();
+    writes.create_or_update(earlier.as_ref(), &counted).use_headroom(Headroom::None);
+    store.commit(cell, writes).await.map(drop)
+}
+
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
@@ -131,7 +152,7 @@ impl PersonalData for Service {
 }
 
 impl Service {
-    /// Stores a failed search if that is quickly possible. `customer` is empty if it is unknown.
+    /// Stores a failed search, and waits briefly for that. `customer` is empty if it is unknown.
     pub(crate) async fn record_failure(
         &self,
         scope: Scope<'_>,
@@ -162,30 +183,17 @@ impl Service {
             hash,
             owners: Vec::from_iter((!customer.is_empty()).then(|| identity_id(account, customer))),
         };
-        let stored = timeout(WRITE_WAIT, self.store_failure(failed)).await;
-        if !matches!(stored, Ok(Ok(()))) {
-            tracing::debug!("a failed search was not stored");
-        }
-    }
-
-    async fn store_failure(&self, failed: FailedSearch) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        let cluster = &self.context.cluster;
-        let is_local = |cell: &u32| store.replica(*cell).is_some();
-        let cell = if failed.account.is_empty() {
-            (store.cells().into_iter().find(is_local))
-                .or(cluster.first_cell())
-                .ok_or_else(no_routing_config)?
-        } else {
-            // The query stands in for the customer, so that its repeats reach one cell.
-            cluster.cell_for_customer(&failed.account, &failed.id())?
+        let context = self.context.clone();
+        let (finished, has_finished) = oneshot::channel::<()>();
+        let storing = async move {
+            if store_failure(&context, failed).await.is_err() {
+                tracing::debug!("a failed search was not stored");
+            }
+            drop(finished);
         };
-        let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
-        let counted = failed.counted_with(earlier.as_ref().map(|stored| &stored.value));
-        // The count is approximate, so a conflict is not retried.
-        let mut writes = Transaction::default();
-        writes.create_or_update(earlier.as_ref(), &counted).use_headroom(Headroom::None);
-        store.commit(cell, writes).await.map(drop)
+        // The cell's leader may be further away than the search waits.
+        self.context.env.edge.spawn("failed search", storing).detach();
+        timeout(WRITE_WAIT, has_finished).await.ok();
     }
 
     async fn list_failed(

@@ -6,6 +6,7 @@
 //! classifier does, but needs no training, so it has no limit on the number of articles.
 
 use fulltext::{Word, words};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::spelling::{Dictionary, spellings};
@@ -195,6 +196,8 @@ pub(crate) struct Weights {
     frequencies: Vec<(u32, u32)>,
     articles: usize,
     dictionary: Dictionary,
+    /// Zeroed tables of 1.5 MiB for [`Self::compare`], one for each search that has run at once.
+    spare_tables: Mutex<Vec<Vec<f32>>>,
 }
 
 impl Weights {
@@ -223,6 +226,7 @@ impl Weights {
             frequencies: runs.map(|run| (run[0], run.len() as u32)).collect(),
             articles: profiles.len(),
             dictionary: Dictionary::new(profiles.iter().flat_map(|it| it.spellings.split(' '))),
+            spare_tables: Mutex::default(),
         };
         let mut sums = vec![0.0; FEATURES];
         let lengths = (profiles.iter()).map(|profile| weights.measure(profile, &mut sums));
@@ -324,7 +328,11 @@ impl Weights {
         question: &Reading,
         candidates: &[Candidate<'_>],
     ) -> Vec<Evidence> {
-        let mut table = vec![0.0; FEATURES];
+        if candidates.is_empty() {
+            return Vec::new();
+        }
+        let spare = self.spare_tables.lock().pop();
+        let mut table = spare.unwrap_or_else(|| vec![0.0; FEATURES]);
         let mut evidence = vec![Evidence::default(); candidates.len()];
         let mut neighbors = Vec::new();
         self.with_phrase(&mut table, &features(&question.words), |table| {
@@ -364,6 +372,7 @@ impl Weights {
         for (neighbor, share) in neighbors.iter().zip(self.regress(&neighbors, &mut table)) {
             evidence[neighbor.candidate].regression += share;
         }
+        self.spare_tables.lock().push(table);
         evidence
     }
 
@@ -446,4 +455,26 @@ fn solve(lower: Vec<Vec<f32>>, mut values: Vec<f32>) -> Vec<f32> {
             .for_each(|(value, coefficient)| *value -= coefficient * solved);
     }
     values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn searches_share_one_table_and_need_none_without_candidates() {
+        let profile = Profile::new(["Lost bags"].into_iter(), "");
+        let (weights, lengths) = Weights::fit(&[&profile]);
+        let question = weights.read("lost bag");
+        weights.compare(&question, &[]);
+        assert!(weights.spare_tables.lock().is_empty());
+
+        let candidates = [Candidate { profile: &profile, lengths: &lengths[0], bm25: 1.0 }];
+        for _ in 0..3 {
+            weights.compare(&question, &candidates);
+        }
+        let tables = weights.spare_tables.lock();
+        assert_eq!(tables.len(), 1);
+        assert!(tables[0].iter().all(|value| *value == 0.0));
+    }
 }

@@ -388,12 +388,16 @@ pub trait Tickets: Send + Sync {
 
     /// Records what became of a message. A report that is older than the recorded one is ignored,
     /// and so is one about a ticket that does not exist. A person's failed reply reopens the ticket.
+    ///
+    /// `along` is a cell and the caller's own writes to it. They commit with the ticket if that is in
+    /// the same cell and changes, and then this returns true.
     async fn report_delivery(
         &self,
         id: &str,
         sequence: u32,
         delivery: &Delivery,
-    ) -> Result<(), Refusal>;
+        along: Option<(u32, &Transaction)>,
+    ) -> Result<bool, Refusal>;
 
     /// Records that replies go to another channel. A chat's replies enter the outbox only while they
     /// go to an external channel.

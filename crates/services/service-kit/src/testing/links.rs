@@ -164,7 +164,13 @@ impl Tickets for MemoryTickets {
         unsupported()
     }
 
-    async fn report_delivery(&self, _: &str, _: u32, _: &Delivery) -> Result<(), Refusal> {
+    async fn report_delivery(
+        &self,
+        _: &str,
+        _: u32,
+        _: &Delivery,
+        _: Option<(u32, &crate::Transaction)>,
+    ) -> Result<bool, Refusal> {
         unsupported()
     }
 

@@ -111,6 +111,10 @@ impl Worker for Reviews {
         "quality"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
     fn handle(
         &self,
         group: u32,

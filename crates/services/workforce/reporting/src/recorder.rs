@@ -305,6 +305,14 @@ impl Worker for Reporting {
         "reporting"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
+    fn gathering_time(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(750)
+    }
+
     fn handle(
         &self,
         cell: u32,

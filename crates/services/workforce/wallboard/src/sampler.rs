@@ -39,6 +39,10 @@ impl Worker for SamplingScheduler {
         "wallboard"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
     fn handle(
         &self,
         group: u32,
@@ -108,7 +112,7 @@ impl Timer for Sampler {
         let is_idle =
             now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty);
         let mut writes = Transaction::default();
-        writes.require_unchanged(&due);
+        writes.require_unchanged(&due).may_wait();
         if is_idle && !self.is_worker_behind(group).await? {
             writes.delete::<Sampling>(SINGLETON);
         } else {

@@ -4,18 +4,20 @@
 //! from a copy, so it inherits no chats, users or mail. The data names the nodes' peer addresses, which
 //! are therefore fixed.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use client::api;
+use platform::Executor;
 use testkit::cluster::{ClusterSetup, LocalCluster, NodeLocation, SITES, admin_token};
 use tickets::v1::{ListTicketsRequest, TicketFilter};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use super::mailbox;
+use super::wan::Wan;
 use crate::args::BenchCompanyArgs;
 use crate::history::{self, data};
 use crate::setup::{self, BenchDir};
@@ -34,21 +36,31 @@ pub fn data_dir(args: &BenchCompanyArgs) -> anyhow::Result<BenchDir> {
     }
 }
 
-/// Starts a healthy cluster in `dir` that holds `tickets`.
-pub async fn start(binary: &Path, dir: &BenchDir, tickets: u32) -> anyhow::Result<LocalCluster> {
-    let root = dir.path().canonicalize()?;
-    let (running, saved) = (root.join("run"), root.join(format!("loaded-{tickets}")));
+/// Starts a healthy cluster in `dir` that holds the tickets. It needs the [`Wan`] while it runs.
+pub async fn start(
+    binary: &Path,
+    dir: &BenchDir,
+    args: &BenchCompanyArgs,
+    executor: &Executor,
+) -> anyhow::Result<(LocalCluster, Wan)> {
+    let (root, tickets) = (dir.path().canonicalize()?, args.tickets);
+    let suffix = if args.wan { "-wan" } else { "" };
+    let (running, saved) = (root.join("run"), root.join(format!("loaded-{tickets}{suffix}")));
     let routing = root.join(ROUTING_FILE);
     std::fs::write(&routing, routing_toml(SITES.len(), SITES.len()))?;
     if running.exists() {
         std::fs::remove_dir_all(&running)?;
     }
+    let mut wan = Wan::new();
+    let mut locations = Vec::new();
+    for ((site, region), host) in SITES.into_iter().zip(1..) {
+        let ip = Ipv4Addr::new(127, 0, 74, host).into();
+        let relay = if args.wan { wan.add_relay(ip, executor).await? } else { String::new() };
+        locations.push(NodeLocation { advertise_peer: relay, ..location(site, region, ip) });
+    }
     let cluster_setup = ClusterSetup {
-        locations: SITES
-            .into_iter()
-            .zip(1..)
-            .map(|((site, region), host)| location(site, region, host))
-            .collect(),
+        locations,
+        profile: args.wan.then(|| "global".to_owned()),
         routing_config: Some(routing),
         overrides: vec!["limits.connection_age_s=86400".to_owned()],
         ..ClusterSetup::default()
@@ -76,19 +88,20 @@ pub async fn start(binary: &Path, dir: &BenchDir, tickets: u32) -> anyhow::Resul
             std::fs::rename(&partial, &saved)?;
         }
     }
+    wan.start_delay();
     for node in 0..cluster.nodes.len() {
         cluster.serve(node)?;
     }
     wait_until_searchable(&cluster, tickets).await?;
-    Ok(cluster)
+    Ok((cluster, wan))
 }
 
-fn location(site: &str, region: &str, host: u8) -> NodeLocation {
+fn location(site: &str, region: &str, ip: IpAddr) -> NodeLocation {
     NodeLocation {
         site: site.to_owned(),
         region: region.to_owned(),
         node: format!("{site}-n1"),
-        ip: Some(Ipv4Addr::new(127, 0, 74, host).into()),
+        ip: Some(ip),
         ..NodeLocation::default()
     }
 }
@@ -127,7 +140,7 @@ async fn wait_until_searchable(cluster: &LocalCluster, tickets: u32) -> anyhow::
 }
 
 /// Returns the soak benchmark's routing configuration, with the mailbox and the loaded tickets' account.
-fn routing_toml(chats: usize, desks: usize) -> String {
+pub fn routing_toml(chats: usize, desks: usize) -> String {
     let [(site, _), ..] = SITES;
     let account = |name: &str, channel: &str, queue: &str| {
         format!(

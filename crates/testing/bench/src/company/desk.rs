@@ -122,13 +122,7 @@ impl Desk {
         sleep(REACTION_TIME).await;
         self.screen.lock().shown.clear();
         self.set_focus(&[&ticket_id]);
-        let known = variables(json!({
-            "ticketId": ticket_id,
-            "account": mailbox::ACCOUNT,
-            "address": mailbox::address(mail),
-            "query": mailbox::QUESTION,
-            "html": format!("<div>{}</div>", mailbox::reply_text(mail)),
-        }));
+        let known = mailbox::variables_of(mail, &ticket_id);
         self.page.perform(&self.script().open_view, Variables::new()).await;
         let known = self.page.perform(&self.script().open_mail, known).await;
         sleep(WRITING_TIME).await;
@@ -214,9 +208,8 @@ impl Desk {
                 screen.offers.insert(offer.offer_id.clone(), summary.conversation_id.clone());
                 let chat = variables(json!({
                     "conversationId": summary.conversation_id,
-                    "account": summary.account,
                     "sequence": summary.last_sequence,
-                    "query": "Hello",
+                    "nextTicketId": "",
                 }));
                 screen.chats.insert(summary.conversation_id.clone(), chat);
             }
@@ -229,9 +222,7 @@ impl Desk {
                 let is_shown = screen.shown == added.conversation_id;
                 let chat = screen.chats.get_mut(&added.conversation_id)?;
                 if message.author.as_ref()?.kind() == Kind::Customer {
-                    chat.extend(variables(
-                        json!({"sequence": item.sequence, "query": message.text}),
-                    ));
+                    chat.insert("sequence".to_owned(), item.sequence.into());
                     return is_shown.then(|| chat.clone());
                 }
             }
@@ -254,7 +245,6 @@ impl Desk {
             return;
         }
         self.set_focus(&[id]);
-        self.page.perform(&self.script().leave_thread, Variables::new()).await;
         let learned = self.page.perform(&self.script().open_chat, self.chat(id, Value::Null)).await;
         if let Some(chat) = self.screen.lock().chats.get_mut(id) {
             for (name, value) in learned {
@@ -302,7 +292,7 @@ impl Desk {
     }
 }
 
-async fn next_response(messages: &mut Messages) -> Result<Option<Response>, Failure> {
+pub async fn next_response(messages: &mut Messages) -> Result<Option<Response>, Failure> {
     let json = serde_json::from_slice(&messages.next().await?);
     let json = json.map_err(|error| Failure::new("JSON", &error))?;
     let parsed = cli_core::json::parse::<AgentSessionResponse>("AgentSessionResponse", json);

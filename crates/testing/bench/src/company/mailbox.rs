@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use fake_mail::{Listeners, MailServer, SentMail};
 use parking_lot::Mutex;
-use platform::real::Tcp;
 use platform::{AbortOnDrop, Executor};
 use serde_json::json;
-use testkit::cluster::LocalCluster;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Company, page};
+use super::Company;
+use super::page::Site;
+use super::script::{Variables, variables};
 
 /// The mailbox's channel account.
 pub const ACCOUNT: &str = "mailbox";
 /// What every customer asks.
-pub const QUESTION: &str = "My parcel has not arrived yet. Could you please find out where it is?";
+const QUESTION: &str = "My parcel has not arrived yet. Could you please find out where it is?";
 const ADDRESS: &str = "help@company.test";
 const SUBJECT_PREFIX: &str = "Late parcel ";
 const REPLY_PREFIX: &str = "Reply ";
@@ -67,6 +67,17 @@ pub fn reply_text(mail: usize) -> String {
     format!("{REPLY_PREFIX}{mail}.")
 }
 
+/// Returns what a page knows when it opens and answers a mail.
+pub fn variables_of(mail: usize, ticket_id: &str) -> Variables {
+    variables(json!({
+        "ticketId": ticket_id,
+        // This costs as much as the next ticket of a real list.
+        "nextTicketId": ticket_id,
+        "address": address(mail),
+        "html": format!("<div>{}</div>", reply_text(mail)),
+    }))
+}
+
 fn render(mail: usize) -> String {
     let request = request_text(mail);
     let content = if mail.is_multiple_of(HTML_ONE_IN) {
@@ -83,11 +94,11 @@ fn render(mail: usize) -> String {
 
 /// Starts the server, and connects the cluster to it. It serves until the returned task is dropped.
 pub async fn connect(
-    cluster: &LocalCluster,
+    site: &Site,
     company: &Arc<Company>,
     executor: &Executor,
 ) -> anyhow::Result<AbortOnDrop<()>> {
-    let listeners = Listeners::bind(&Tcp, Ipv4Addr::LOCALHOST.into()).await?;
+    let listeners = Listeners::bind(&*site.network, Ipv4Addr::LOCALHOST.into()).await?;
     let options = listeners.adapter_options(ADDRESS)?;
     let receiver = company.clone();
     let on_sent = move |sent: SentMail| {
@@ -103,7 +114,7 @@ pub async fn connect(
     });
     let request_id = company.soak.request_id();
     let request = json!({"requestId": request_id, "account": ACCOUNT, "settings": settings});
-    page::set_up(cluster, 0, "ChannelService/SetChannel", request).await?;
+    site.set_up("ChannelService/SetChannel", request).await?;
     Ok(serving)
 }
 
@@ -113,9 +124,15 @@ impl Mailbox {
         let began = Instant::now();
         for mail in 0..u64::from(per_second) * u64::from(seconds) {
             sleep_until(began + Duration::from_secs(mail) / per_second).await;
-            let number = self.server.state().mails.len();
-            self.server.deliver(render(number), false);
+            self.deliver_one();
         }
+    }
+
+    /// Adds the next mail, and returns its number.
+    pub fn deliver_one(&self) -> usize {
+        let number = self.server.state().mails.len();
+        self.server.deliver(render(number), false);
+        number
     }
 
     /// Returns true only the first time that it is called for a mail.

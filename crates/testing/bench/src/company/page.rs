@@ -5,14 +5,19 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::io::BufReader;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use flate2::read::GzDecoder;
 use futures::FutureExt as _;
 use futures::future::{join_all, join3};
 use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
+use platform::Network;
+use platform::real::Tcp;
+use proto_api::session::{SESSION_HEADER, SessionToken};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use testkit::bearer::AuthChannel;
@@ -33,6 +38,7 @@ const PASSWORD: &str = "correct horse battery staple";
 const HEADER_BYTES: usize = 5;
 /// The flag of a stream's last message, which has the error if there is one.
 const END_STREAM: u8 = 2;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The part of a `WatchInboxResponse` that the benchmark reads.
 #[derive(Default, Deserialize)]
@@ -60,7 +66,7 @@ pub struct ListedTicket {
 /// One user's connection.
 pub struct Page {
     pub company: Arc<Company>,
-    channel: AuthChannel,
+    connection: Connection,
     /// The variables that every request can use.
     variables: Mutex<Variables>,
 }
@@ -75,51 +81,100 @@ fn network_failure(error: &dyn Error) -> Failure {
     Failure::new("NETWORK", &error)
 }
 
+/// Parses a unary response, which may be compressed. Returns null if it is not JSON.
+fn parse(body: &[u8]) -> Value {
+    let parsed = if body.starts_with(&GZIP_MAGIC) {
+        serde_json::from_reader(BufReader::new(GzDecoder::new(body)))
+    } else {
+        serde_json::from_slice(body)
+    };
+    parsed.unwrap_or_default()
+}
+
 /// Describes an error of the Connect protocol.
 fn refusal(error: &Value) -> Failure {
     let reason = error["reason"].as_str().or(error["code"].as_str());
     Failure::new(reason.unwrap_or("STREAM_CLOSED"), error)
 }
 
-async fn post(
-    channel: &AuthChannel,
-    method: &Method,
-    content_type: &str,
-    body: Vec<u8>,
-) -> Result<Body, Failure> {
-    let request = http::Request::post(&method.path).header("content-type", content_type);
-    let request = request.body(Body::new(Full::new(Bytes::from(body))));
-    let request = request.map_err(|error| network_failure(&error))?;
-    // Without the box, the compiler cannot prove that a task with this future is `Send`.
-    let response = channel.clone().oneshot(request).boxed().await;
-    let response = response.map_err(|error| network_failure(&error))?.map(Body::new);
-    if response.status().is_success() {
-        return Ok(response.into_body());
+/// A node's API port, and an admin's token for it.
+#[derive(Clone)]
+pub struct Site {
+    pub network: Arc<dyn Network>,
+    pub address: String,
+    pub admin_token: String,
+}
+
+/// An HTTP/2 connection, and the session token that its responses have built up.
+struct Connection {
+    channel: AuthChannel,
+    session: Mutex<Option<SessionToken>>,
+}
+
+impl Site {
+    /// Returns the site of the node with this index, modulo their number.
+    pub fn of(cluster: &LocalCluster, index: usize) -> Self {
+        Self {
+            network: Arc::new(Tcp),
+            address: cluster.nodes[index % cluster.nodes.len()].api.clone(),
+            admin_token: cluster.token.clone(),
+        }
     }
-    let error = response.into_body().collect().await?.to_bytes();
-    Err(refusal(&serde_json::from_slice(&error).unwrap_or_default()))
+
+    async fn connect(&self, token: &str) -> anyhow::Result<Connection> {
+        let channel = load::connect_over(self.network.clone(), &self.address, token).await?;
+        Ok(Connection { channel, session: Mutex::default() })
+    }
+
+    /// Makes a call that sets up the benchmark, as an admin.
+    pub async fn set_up(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+        self.connect(&self.admin_token).await?.call(method, request).await
+    }
 }
 
-async fn unary(channel: &AuthChannel, method: &Method, request: &Value) -> Result<Bytes, Failure> {
-    let calling = async {
-        let body = post(channel, method, "application/json", request.to_string().into()).await?;
-        Ok(body.collect().await?.to_bytes())
-    };
-    timeout(CALL_TIMEOUT, calling).await?
-}
+impl Connection {
+    async fn post(
+        &self,
+        method: &Method,
+        content_type: &str,
+        body: Vec<u8>,
+    ) -> Result<Body, Failure> {
+        let mut request = http::Request::post(&method.path)
+            .header("content-type", content_type)
+            .header("accept-encoding", "gzip");
+        if let Some(token) = &*self.session.lock() {
+            request = request.header(SESSION_HEADER, token.to_string());
+        }
+        let request = request.body(Body::new(Full::new(Bytes::from(body))));
+        let request = request.map_err(|error| network_failure(&error))?;
+        // Without the box, the compiler cannot prove that a task with this future is `Send`.
+        let response = self.channel.clone().oneshot(request).boxed().await;
+        let response = response.map_err(|error| network_failure(&error))?.map(Body::new);
+        let token = response.headers().get(SESSION_HEADER);
+        if let Some(token) = token.and_then(|token| token.to_str().ok()?.parse().ok()) {
+            self.session.lock().get_or_insert_default().merge(token);
+        }
+        if response.status().is_success() {
+            return Ok(response.into_body());
+        }
+        Err(refusal(&parse(&response.into_body().collect().await?.to_bytes())))
+    }
 
-/// Makes a call that sets up the benchmark, as an admin at the node with this index.
-pub async fn set_up(
-    cluster: &LocalCluster,
-    node: usize,
-    method: &str,
-    request: Value,
-) -> anyhow::Result<Value> {
-    let channels = load::connect(&cluster.nodes[node].api, &cluster.token, 1).await?;
-    let method = Method::try_from(method.to_owned()).map_err(anyhow::Error::msg)?;
-    let response = unary(&channels[0], &method, &request).await;
-    let response = response.map_err(|failure| anyhow!("{}: {}", method.name, failure.message))?;
-    Ok(serde_json::from_slice(&response)?)
+    async fn unary(&self, method: &Method, request: &Value) -> Result<Bytes, Failure> {
+        let calling = async {
+            let body = self.post(method, "application/json", request.to_string().into()).await?;
+            Ok(body.collect().await?.to_bytes())
+        };
+        timeout(CALL_TIMEOUT, calling).await?
+    }
+
+    async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+        let method = Method::try_from(method.to_owned()).map_err(anyhow::Error::msg)?;
+        let response = self.unary(&method, &request).await;
+        let response =
+            response.map_err(|failure| anyhow!("{}: {}", method.name, failure.message))?;
+        Ok(parse(&response))
+    }
 }
 
 impl Messages {
@@ -147,15 +202,13 @@ impl Messages {
 }
 
 impl Page {
-    /// Adds a user and signs them in at the site of `index`. A user without an agent is a supervisor.
-    pub async fn sign_in(
-        cluster: &LocalCluster,
+    /// Adds a user and signs them in. A user without an agent is a supervisor.
+    pub async fn join(
+        site: &Site,
         company: &Arc<Company>,
-        index: usize,
         name: String,
         agent: Option<String>,
     ) -> anyhow::Result<Self> {
-        let node = index % cluster.nodes.len();
         let user = json!({
             "requestId": company.soak.request_id(),
             "name": name,
@@ -163,15 +216,26 @@ impl Page {
             "password": PASSWORD,
             "agent": agent,
         });
-        set_up(cluster, node, "UserService/AddUser", user).await?;
+        site.set_up("UserService/AddUser", user).await?;
+        Self::sign_in(site, company, name, agent).await
+    }
+
+    /// Signs a user in who has joined.
+    pub async fn sign_in(
+        site: &Site,
+        company: &Arc<Company>,
+        name: String,
+        agent: Option<String>,
+    ) -> anyhow::Result<Self> {
         let credentials = json!({"name": name, "password": PASSWORD});
-        let signed_in = set_up(cluster, node, "AuthService/SignIn", credentials).await?;
+        let before = site.connect(&site.admin_token).await?;
+        let signed_in = before.call("AuthService/SignIn", credentials).await?;
         let token = signed_in["token"].as_str().context("the sign-in returned no token")?;
-        let channel = load::connect(&cluster.nodes[node].api, token, 1).await?.remove(0);
+        let connection = Connection { session: before.session, ..site.connect(token).await? };
         let variables = script::variables(
-            json!({"agent": agent, "deviceId": name, "session": "0", "focus": {}}),
+            json!({"agent": agent, "deviceId": name, "session": "0", "focus": {}, "streamId": "none"}),
         );
-        Ok(Self { company: company.clone(), channel, variables: Mutex::new(variables) })
+        Ok(Self { company: company.clone(), connection, variables: Mutex::new(variables) })
     }
 
     /// Sets a variable for all later requests.
@@ -194,13 +258,14 @@ impl Page {
     async fn call(&self, call: &Call, local: &Variables) -> Result<Variables, Failure> {
         let request = self.fill(call, local)?;
         let started = Instant::now();
-        let response = unary(&self.channel, &call.method, &request).await;
-        self.company.record(&call.method.name, started.elapsed());
+        let response = self.connection.unary(&call.method, &request).await;
+        let bytes = response.as_ref().map_or(0, Bytes::len);
+        self.company.record(&call.method.name, started.elapsed(), bytes);
         let response = response?;
         if call.keep.is_empty() {
             return Ok(Variables::new());
         }
-        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+        let response = parse(&response);
         let kept = call
             .keep
             .iter()
@@ -241,7 +306,7 @@ impl Page {
         let request = self.fill(call, &Variables::new())?.to_string();
         let length = (request.len() as u32).to_be_bytes();
         let envelope = [&[0], &length[..], request.as_bytes()].concat();
-        let opening = post(&self.channel, &call.method, "application/connect+json", envelope);
+        let opening = self.connection.post(&call.method, "application/connect+json", envelope);
         Ok(Messages { body: timeout(CALL_TIMEOUT, opening).await??, buffer: Vec::new() })
     }
 

@@ -78,7 +78,6 @@ pub struct DeskScript {
     pub search: Action,
     pub see_offer: Action,
     pub accept_offer: Action,
-    pub leave_thread: Action,
     pub open_chat: Action,
     pub read_message: Action,
     pub answer_chat: Action,

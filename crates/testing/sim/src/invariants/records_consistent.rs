@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::CheckResult;
+use super::local_reads::LocalReadFacts;
 
 /// What the record load and the workers of all nodes have observed.
 #[derive(Debug, Default)]
@@ -12,6 +13,8 @@ pub struct RecordFacts {
     pub acknowledged: Vec<(u32, String)>,
     /// The highest acknowledged version of each record that the load changes, by ID.
     pub versions: BTreeMap<String, u32>,
+    /// What the reads without a quorum have observed.
+    pub local_reads: LocalReadFacts,
     /// The highest sequence number that a worker has seen, by group.
     seen: BTreeMap<u32, u64>,
 }

@@ -126,7 +126,7 @@ impl Worker for FeedReader {
     }
 }
 
-fn report(checker: &Checker, group: u32, found: CheckResult) {
+pub(super) fn report(checker: &Checker, group: u32, found: CheckResult) {
     if let Err((rule, detail)) = found {
         checker.report(ViolationReport::new(rule, format!("group {group}"), detail));
     }

@@ -6,12 +6,12 @@ import { Dialog } from "../../components/dialog.js";
 import { Field } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
 import { toast, toastError } from "../../components/toast.js";
-import { connection } from "../../lib/connection.js";
 import { useAction } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
 import { completeWarmTransfer, consult, endConsultation } from "./actions.js";
 import { TargetPicker } from "../directory.js";
 import { t } from "../messages.js";
+import { useReads } from "../reads.js";
 import { saved } from "../saved.js";
 import { excerpt } from "./work.js";
 
@@ -50,25 +50,25 @@ function Consultation({ work, consultation: { user, userDisplayName }, onEnded }
   </div>`;
 }
 
-/** Follows the open consultations in the agent's conversation, if they have one. @param {Work | undefined} work */
+/** Follows the open consultations in the agent's conversation, if they have one. Use it inside a thread. @param {Work | undefined} work */
 export function useConsultations(work) {
   const conversationId = work?.id;
-  const [loaded, setLoaded] = useState(/** @type {desk.InboxItem[]} */ ([]));
+  const { read, latest } = useReads();
   const [round, setRound] = useState(0);
   useEffect(() => {
     if (!conversationId) return undefined;
     const controller = new AbortController();
     const { signal } = controller;
-    const unsubscribe = onTopic("INBOX_TOPIC_CONSULTATIONS", async () => {
-      const { consultations } = await connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
-      setLoaded(consultations);
-    });
+    const unsubscribe = onTopic("INBOX_TOPIC_CONSULTATIONS", () =>
+      read("DeskService/GetAnnotations", { conversationId }, { signal }),
+    );
     return () => {
       unsubscribe();
       controller.abort();
     };
   }, [conversationId, round]);
-  const open = loaded.filter((item) => item.conversationId === conversationId && item.user !== me().name);
+  const consultations = latest("DeskService/GetAnnotations", { conversationId })?.consultations ?? [];
+  const open = consultations.filter((item) => item.user !== me().name);
   return { open, reload: () => setRound((old) => old + 1) };
 }
 

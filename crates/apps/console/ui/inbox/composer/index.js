@@ -49,7 +49,7 @@ import { attach } from "./uploads.js";
 /** How often the customer is notified that the agent is still typing, and the pause after which that ends. */
 const TYPING_MS = 3_000;
 
-/** Returns a function that reports whether the user is typing: to colleagues, and for a chat reply to the customer. @param {Draft} draft */
+/** Returns the functions that report the user's typing: to colleagues, or in a live chat to the customer. @param {Draft} draft */
 function useTypingIndicator({ item: { ticket, work }, mode, isMail }) {
   const state = useRef({ sentMs: 0, timer: 0 }).current;
   /** @param {boolean} isTyping */
@@ -60,10 +60,19 @@ function useTypingIndicator({ item: { ticket, work }, mode, isMail }) {
     state.sentMs = isTyping ? Date.now() : 0;
     indicate(work.id, isTyping);
   }
-  return (/** @type {boolean} */ isTyping) => {
-    if (ticket) setPresence(ticket.ticketId, isTyping);
+  /** @param {boolean} isTyping */
+  function report(isTyping) {
+    // Colleagues cannot reply in the user's live chat, so they need no warning.
+    const isOwnChat = isOpen(work) && !work?.summary.asynchronous;
+    if (ticket) setPresence(ticket.ticketId, isTyping && !isOwnChat);
     tellCustomer(isTyping && mode === "reply" && !isMail && isOpen(work));
-  };
+  }
+  function reportSent() {
+    // The reply itself ends the customer's indicator.
+    if (mode === "reply") state.sentMs = 0;
+    report(false);
+  }
+  return { report, reportSent };
 }
 
 /** Returns the values for the variables of canned replies. @param {Item} item */
@@ -234,11 +243,11 @@ export function Composer({ item, medium, canReply, delivery, isConsulting }) {
   const isMail = medium === "mail" && !isNote;
   const draft = { item, mode, isMail, isConsulting };
   const completion = useCompletion(variablesOf(item), isNote, handle);
-  const reportTyping = useTypingIndicator(draft);
+  const typing = useTypingIndicator(draft);
   const files = useFiles(draft, handle);
   const sending = useSending(draft, handle, () => {
     completion.show();
-    reportTyping(false);
+    typing.reportSent();
   });
   const assisted = work ? (isOpen(work) && canReply ? work.id : "") : canReply ? (item.ticket?.ticketId ?? "") : "";
   const suggested = useSuggestedReply(assisted, saved(id, "reply"), (text) => appendToReply(id, text));
@@ -249,7 +258,7 @@ export function Composer({ item, medium, canReply, delivery, isConsulting }) {
   function onChange(typed, markup, trigger) {
     setDraft(id, mode, typed, markup);
     completion.show(trigger);
-    reportTyping(typed !== "");
+    typing.report(typed !== "");
   }
   /** @param {KeyboardEvent} event */
   function onKeyDown(event) {

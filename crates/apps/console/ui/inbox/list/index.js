@@ -21,6 +21,7 @@ import { draftKey, linkTicket } from "../saved.js";
 import { useActions } from "../shortcuts.js";
 import { label, viewName } from "../ticket/labels.js";
 import { t as tickets } from "../ticket/messages.js";
+import { withUnsaved } from "../ticket/unsaved.js";
 import { BulkActions, useSelection } from "./bulk.js";
 import { loadSheet } from "./export.js";
 import { FilterPanel, clearFilter, currentFilter, isFiltered } from "./filter.js";
@@ -82,8 +83,10 @@ function Rows({ rows: current, invited, selection }) {
     ...invited.map(({ conversationId }) => conversationId),
     ...rows.filter((row) => !row.isGone).map(({ id }) => id),
   ];
-  useLayoutEffect(() => setListed(ids));
-  useLayoutEffect(() => () => setListed([]), []);
+  // Reading a live chat costs a call to its cell, and its transcript would be old by the time it is opened.
+  const prefetchable = rows.filter(({ ticket, work }) => !work && !ticket?.live).map(({ id }) => id);
+  useLayoutEffect(() => setListed(ids, prefetchable));
+  useLayoutEffect(() => () => setListed([], []), []);
   useEffect(() => void root.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest" }), [openId()]);
   const chatIds = rows.flatMap(({ ticket, work }) =>
     !work && ticket?.live && ticket.assignee ? [ticket.conversationId] : [],
@@ -142,7 +145,7 @@ export function TicketList({ viewId, children }) {
   const isNarrowed = isFiltered(filter);
   const isSearch = !!(filter.query || view?.filter?.query);
   const listing = useListing({ viewId, filter, order, isSearch }, view && !view.standard ? view.revision : "");
-  const listed = listing.data?.tickets ?? [];
+  const listed = listing.data?.tickets.map(withUnsaved) ?? [];
   const selection = useSelection(listed);
   const rows = joinRows(listed, viewId === "mine" && !isNarrowed);
   const invited = viewId === "mentions" && !isNarrowed ? invitations.value : [];

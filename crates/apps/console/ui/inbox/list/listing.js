@@ -1,10 +1,10 @@
 // Loads a view's tickets once, and then applies the changes that are pushed.
 
-import { onReset, onTicketUpdates } from "../../app/changes.js";
+import { listView, onReset, onTicketUpdates, started } from "../../app/changes.js";
 import { Refresher } from "../../app/refresher.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, sleep } from "../../lib/connection.js";
-import { signal, useEffect, useMemo } from "../../lib/preact.js";
+import { signal, useLayoutEffect, useMemo } from "../../lib/preact.js";
 import { isMissing } from "../ticket/data.js";
 import { applyUpdates, comparing, conditionsOf } from "./model.js";
 
@@ -22,26 +22,32 @@ export async function load({ viewId, filter, order, isSearch, limit }) {
   const base = { query: filter.query, conditions: conditionsOf(filter) };
   // The order by deadline omits the tickets that have none, so those follow.
   const byOrder = { due: [{ byDueTime: true }, { oldestFirst: true }], oldest: [{ oldestFirst: true }], newest: [{}] };
+  const pageSize = Math.min(limit, PAGE_SIZE_MAX);
+  const requests = (isSearch ? [{}] : byOrder[order]).map((sorting) => ({
+    viewId,
+    filter: { ...base, ...sorting },
+    pageSize,
+  }));
+  // After a failure, `ListTickets` is retried and shows the error.
+  const first = await listView(requests[0] ?? {}, { patienceMs: 0 }).catch(() => undefined);
+  const firstPages = [first?.page, first?.oldest];
   /** @type {Map<string, tickets.Ticket>} */
   const found = new Map();
   /** @type {Set<string>} */
   const missingCells = new Set();
   let hasMore = false;
-  for (const sorting of isSearch ? [{}] : byOrder[order]) {
-    const request = {
-      viewId,
-      filter: { ...base, ...sorting },
-      pageSize: Math.min(limit, PAGE_SIZE_MAX),
-      pageToken: "",
-    };
+  for (const request of requests) {
     let requestsLeft = (REQUESTS_PER_PAGE_MAX * limit) / PAGE_SIZE;
+    let pageToken = "";
     do {
-      const page = await connection.call("TicketService/ListTickets", request);
+      const page =
+        (!pageToken && firstPages.shift()) ||
+        (await connection.call("TicketService/ListTickets", { ...request, pageToken }));
       for (const ticket of page.tickets) found.set(ticket.ticketId, ticket);
       for (const cell of page.missingCells) missingCells.add(cell);
-      request.pageToken = page.nextPageToken;
-    } while (request.pageToken && found.size < limit && --requestsLeft > 0);
-    hasMore ||= !!request.pageToken;
+      pageToken = page.nextPageToken;
+    } while (pageToken && found.size < limit && --requestsLeft > 0);
+    hasMore ||= !!pageToken;
   }
   const tickets = isSearch ? [...found.values()] : [...found.values()].sort(comparing(order));
   return {
@@ -87,12 +93,12 @@ function follow(wanted) {
 export function useListing(wanted, version) {
   const list = useMemo(() => follow(wanted), [JSON.stringify([wanted, version])]);
   const reload = () => list.refresher.refresh();
-  useEffect(() => {
+  useLayoutEffect(() => {
     // A search keeps its results even after they have left the view.
     const stopUpdates = onTicketUpdates({ viewIds: [wanted.isSearch ? "all" : wanted.viewId] }, list.apply);
     const stopResets = onReset(reload);
     const { query, queue, tag } = wanted.filter;
-    void sleep(query || queue || tag ? TYPING_MS : 0).then(reload);
+    void Promise.all([started, sleep(query || queue || tag ? TYPING_MS : 0)]).then(reload);
     return () => {
       stopUpdates();
       stopResets();

@@ -10,7 +10,8 @@ import { drained } from "../composer/outbox.js";
 import { isOpenItem, minePath, openNext } from "../paths.js";
 import { setSaved } from "../saved.js";
 import { callIn } from "../voice/store.js";
-import { changeTicket, write } from "./data.js";
+import { changeTicket, reportUndone, write } from "./data.js";
+import { askForSnooze } from "./dialogs.js";
 import { isWorkable, label } from "./labels.js";
 import { t } from "./messages.js";
 
@@ -52,6 +53,13 @@ export async function setStatus(item, status, snoozedUntilWallMs) {
     throw error;
   });
   if (status !== "TICKET_STATUS_OPEN") leave(item, updated);
+}
+
+/** Asks for a time, and snoozes a ticket without making the user wait. @param {Item} item @param {tickets.Ticket} ticket */
+export function snooze(item, ticket) {
+  askForSnooze(async (untilMs) => {
+    setStatus(item, "TICKET_STATUS_SNOOZED", untilMs).catch((error) => reportUndone(ticket, error));
+  });
 }
 
 /** Assigns a waiting ticket to the user, with its conversation if they have an agent. @param {tickets.Ticket} ticket */

@@ -7,6 +7,7 @@ import { Section, sectionBody } from "../../conversations/section.js";
 import { connection } from "../../lib/connection.js";
 import { html, useState } from "../../lib/preact.js";
 import { toTicketSheet } from "../list/export.js";
+import { useReads } from "../reads.js";
 import { CreateDialog } from "./create.js";
 import { useLiveQuery } from "./data.js";
 import { TicketLinks } from "./labels.js";
@@ -14,11 +15,11 @@ import { t } from "./messages.js";
 
 const ROWS_STEP = 5;
 
-/** Lists the tickets that match any of some filters, most recently updated first. @param {Input<tickets.TicketFilter>[]} filters */
-async function listAll(filters) {
-  const pages = await Promise.all(
-    filters.map((filter) => connection.call("TicketService/ListTickets", { filter, pageSize: 100 })),
-  );
+/** @param {Input<tickets.TicketFilter>} filter */
+export const customerTicketsRequest = (filter) => ({ filter, pageSize: 100 });
+
+/** Joins several lists, most recently updated first. @param {tickets.ListTicketsResponse[]} pages */
+function join(pages) {
   const rows = pages.flatMap((page) => page.tickets).sort((a, b) => Number(b.updatedWallMs) - Number(a.updatedWallMs));
   return { rows, missingCells: [...new Set(pages.flatMap((page) => page.missingCells))] };
 }
@@ -53,8 +54,10 @@ export function CustomerTickets({ conversation, profile, exceptId }) {
   const filters = conversationId
     ? [{ conversationId }]
     : identities.map(({ account, customer }) => ({ account, customer }));
-  const query = useLiveQuery(
-    () => listAll(filters),
+  const { read, latest } = useReads();
+  const requests = filters.map(customerTicketsRequest);
+  const live = useLiveQuery(
+    async () => join(await Promise.all(requests.map((request) => read("TicketService/ListTickets", request)))),
     [filters],
     { customers: identities.map(({ customer }) => customer) },
     ({ ticketId, ticket }, listed) =>
@@ -62,6 +65,8 @@ export function CustomerTickets({ conversation, profile, exceptId }) {
       (listed?.rows.some((row) => row.ticketId === ticketId) ||
         identities.some(({ account, customer }) => account === ticket?.account && customer === ticket.customer)),
   );
+  const kept = requests.flatMap((request) => latest("TicketService/ListTickets", request) ?? []);
+  const query = { ...live, data: live.data ?? (kept.length > 0 ? join(kept) : undefined) };
   const rows = query.data?.rows.filter(({ ticketId }) => ticketId !== exceptId) ?? [];
   const create =
     filters.length > 0 &&

@@ -1,14 +1,20 @@
 // What all views of tickets share: the settings, the user's notifications, and writes.
 
-import { onReset, onTicketUpdates } from "../../app/changes.js";
+import { onReset, onTicketUpdates, started } from "../../app/changes.js";
 import { Refresher } from "../../app/refresher.js";
+import { errorText } from "../../components/states.js";
+import { toast } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
-import { computed, signal, useEffect, useMemo, useRef } from "../../lib/preact.js";
+import { computed, signal, useLayoutEffect, useMemo, useRef } from "../../lib/preact.js";
 import { alertColleague } from "../alerts.js";
 import { isContested } from "./conflicts.js";
+import { t } from "./messages.js";
+import { showInAdvance } from "./unsaved.js";
 
 const ATTEMPTS_MAX = 3;
+/** The writes that change only the ticket that they return. */
+const SINGLE_WRITES = ["TicketService/UpdateTicket", "TicketService/ReplyToTicket", "TicketService/PickTicket"];
 
 /** The settings and the staff users, as they were last loaded. */
 export const catalog = signal(/** @type {tickets.GetTicketSettingsResponse | undefined} */ (undefined));
@@ -18,7 +24,11 @@ export const notifications = signal(
 );
 export const unreadCount = computed(() => notifications.value.data?.unreadCount ?? 0);
 
-/** Called after each of this page's writes, which must show even while the stream does not work. @type {Set<() => void>} */
+/**
+ * Called after each of this page's writes, which must show even while the stream does not work. They receive the ticket,
+ * if the write has changed only that one.
+ * @type {Set<(ticket?: tickets.Ticket) => void>}
+ */
 const writeListeners = new Set();
 /** Settles when this page's changes so far have. @type {Promise<unknown>} */
 let changing = Promise.resolve();
@@ -55,12 +65,20 @@ export async function markRead(ticketId = "") {
  * @template {keyof Calls} Method @param {Method} method @param {Input<Calls[Method]["request"]>} request
  * @param {{patienceMs?: number}} [options]
  */
-export function write(method, request, options) {
-  return connection
-    .call(method, /** @type {CallRequest<Method>} */ ({ requestId: newId(), ...Object(request) }), options)
-    .finally(() => {
-      for (const listener of writeListeners) listener();
+export async function write(method, request, options) {
+  /** @type {tickets.Ticket | undefined} */
+  let changed;
+  try {
+    const sent = /** @type {CallRequest<Method>} */ ({ requestId: newId(), ...Object(request) });
+    const response = await connection.call(method, sent, options);
+    if (SINGLE_WRITES.includes(method)) changed = Object(response).ticket;
+    return response;
+  } finally {
+    // The user often leaves a ticket with a write, and its queries then have nothing to load.
+    setTimeout(() => {
+      for (const listener of writeListeners) listener(changed);
     });
+  }
 }
 
 /** Waits until the changes that the user has made so far are saved or refused. */
@@ -90,13 +108,25 @@ export function changeTicket(seen, changes, rest = {}) {
   }
   const sent = changing.then(send);
   changing = sent.catch(() => {});
+  showInAdvance(ticketId, changes, sent);
   return sent;
+}
+
+/** Reports that a change which the screen has already shown was refused. @param {tickets.Ticket} ticket @param {unknown} error */
+export function reportUndone({ ticketId }, error) {
+  if (!(error instanceof ApiError)) throw error;
+  toast(t("changeUndone", { id: ticketId, reason: errorText(error) }), "bad");
+}
+
+/** Like `changeTicket`, for a change that the user does not wait for. @param {tickets.Ticket} seen @param {Input<tickets.TicketChanges>} changes */
+export function changeInBackground(seen, changes) {
+  changeTicket(seen, changes).catch((error) => reportUndone(seen, error));
 }
 
 /** @template T @typedef {{data?: T, error?: ApiError}} State */
 
 /**
- * Loads data about tickets, and again after each of this page's writes and each pushed change that `affects` it. A
+ * Loads data about tickets, and again after each write of this page and each pushed change that `affects` it. A
  * failure keeps the old data and is retried, unless the data does not exist.
  * @template T
  * @param {() => Promise<T>} load @param {unknown[]} inputs
@@ -120,18 +150,23 @@ export function useLiveQuery(load, inputs, focus, affects) {
     });
     return { state, refresher, reload: () => refresher.refresh() };
   }, [JSON.stringify(inputs)]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const { state, refresher, reload } = live;
     const stopUpdates = onTicketUpdates(focus, (updates) => {
       if (updates.some((update) => latest.current(update, state.peek().data))) reload();
     });
     const stopResets = onReset(reload);
-    writeListeners.add(reload);
-    reload();
+    /** @param {tickets.Ticket} [ticket] */
+    function onWrite(ticket) {
+      const update = ticket && /** @type {tickets.TicketUpdate} */ ({ ticketId: ticket.ticketId, ticket });
+      if (!update || latest.current(update, state.peek().data)) reload();
+    }
+    writeListeners.add(onWrite);
+    void started.then(reload);
     return () => {
       stopUpdates();
       stopResets();
-      writeListeners.delete(reload);
+      writeListeners.delete(onWrite);
       refresher.stop();
     };
   }, [live]);

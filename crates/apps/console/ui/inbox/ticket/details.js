@@ -2,7 +2,7 @@
 
 import { icon } from "../../components/icon.js";
 import { Avatar, plain } from "../../components/text.js";
-import { Customer, DetailsTabs, routingTab } from "../../conversations/details.js";
+import { Customer, DetailsTabs, routingTab, selectedTab } from "../../conversations/details.js";
 import { FirstForm } from "../../conversations/pre-chat.js";
 import { fact, localTime } from "../../conversations/facts.js";
 import { t as conversations } from "../../conversations/messages.js";
@@ -15,15 +15,14 @@ import { t as customers } from "../../customers/messages.js";
 import { Labels, addressText, customFacts, profilePath } from "../../customers/summary.js";
 import { Articles, useSuggestedArticles } from "../../knowledge/inbox.js";
 import { t as knowledge } from "../../knowledge/messages.js";
-import { connection } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
-import { useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html, useMemo } from "../../lib/preact.js";
 import { RegionCard } from "../../regions/card.js";
 import { hasEnded, isOpen } from "../agent/work.js";
 import { Compensations, FollowUps, escalate, mayEscalate } from "./complaint.js";
 import { isWebOrApp } from "../channels.js";
+import { useRead } from "../reads.js";
 import { unverifiedBadge } from "../voice/labels.js";
 import { CustomerTickets } from "./customer.js";
 import { SlaBadge, customerOf, isActive, label } from "./labels.js";
@@ -53,10 +52,7 @@ function Overview({ ticket }) {
 /** The customer of a ticket in which the user has no conversation. @param {{ticket: tickets.Ticket}} props */
 function TicketCustomer({ ticket }) {
   const { ticketId, account, customer: address, language } = ticket;
-  const query = useQuery(
-    (signal) => connection.call("CustomerService/GetCustomer", { identity: { account, address } }, { signal }),
-    [account, address],
-  );
+  const query = useRead("CustomerService/GetCustomer", { identity: { account, address } });
   const profile = query.data?.customer;
   const name = ticket.customerName || profile?.details?.name || customerOf(ticket);
   return html`<div class="part" role="group" aria-label=${t("customer")}>
@@ -82,8 +78,8 @@ function TicketCustomer({ ticket }) {
       profile &&
       html`<${CustomerTickets} profile=${profile} exceptId=${ticketId} />
         <${Identities} customer=${profile} conversations=${[]} onChange=${query.reload} />
-        <${CrmRecords} customer=${profile} limit=${2} />
-        <${EarlierConversations} customer=${profile} exceptIds=${[ticket.conversationId, ...ticket.conversationIds]} />`
+        ${query.data?.hasCrm !== false && html`<${CrmRecords} customer=${profile} limit=${2} />`}
+        <${EarlierConversations} customer=${profile} isOnDemand exceptIds=${[ticket.conversationId, ...ticket.conversationIds]} />`
     }`;
 }
 
@@ -98,9 +94,10 @@ function Links({ page: { ticket, subtasks } }) {
 
 /**
  * `onInsert` adds a text to the reply, if the user can write one.
- * @param {{item: import("./page.js").Item, rows: import("../timeline/rows.js").Row[], onInsert?: (text: string) => void}} props
+ * @param {{item: import("./page.js").Item, rows: import("../timeline/rows.js").Row[], articleCount?: number,
+ *   onInsert?: (text: string) => void}} props
  */
-export function TicketDetails({ item, rows, onInsert }) {
+export function TicketDetails({ item, rows, articleCount, onInsert }) {
   const { page, ticket, work } = item;
   /** @param {api.Author_Kind[]} kinds */
   const textsBy = (kinds) =>
@@ -113,7 +110,7 @@ export function TicketDetails({ item, rows, onInsert }) {
     questions: textsBy(["KIND_CUSTOMER"]),
     replies: textsBy(["KIND_AGENT", "KIND_SUPERVISOR"]),
   };
-  const suggestions = useSuggestedArticles(exchange);
+  const suggestions = useSuggestedArticles(exchange, selectedTab.value === "articles");
   // After a transfer, the summary still names this agent, who may no longer change the tags.
   const isOwn = work && (isOpen(work) || hasEnded(work));
   const ofConversation = useMemo(
@@ -130,7 +127,7 @@ export function TicketDetails({ item, rows, onInsert }) {
   const articles = {
     id: "articles",
     label: knowledge("articles"),
-    count: suggestions.data?.length,
+    count: suggestions.data?.length ?? articleCount,
     view: html`<${Articles} exchange=${exchange} suggestions=${suggestions} onInsert=${onInsert} />`,
   };
   return html`<${DetailsTabs} tabs=${[{ id: "customer", label: t("details"), view }, articles, ...(work ? [routingTab(work.summary)] : [])]} />`;

@@ -23,7 +23,7 @@ import { TargetPicker } from "../directory.js";
 import { itemPath } from "../paths.js";
 import { mergeDrafts } from "../saved.js";
 import { absenceText } from "./absence.js";
-import { changeTicket, write } from "./data.js";
+import { changeInBackground, changeTicket, write } from "./data.js";
 import { staffOptions } from "./fields.js";
 import { customerOf, isActive, isMerged, label } from "./labels.js";
 import { t } from "./messages.js";
@@ -105,7 +105,7 @@ function AssignDialog({ ticket, onClose }) {
   const suggested = choices.find(({ value }) => value) ?? choices[0];
   const assignee = (choices.find(({ value }) => value === chosen) ?? suggested)?.value;
   return html`<${Dialog} title=${t("assignTitle")} submitLabel=${t("assign")} disabled=${assignee === undefined}
-    onSubmit=${() => changeTicket(ticket, { assignee })} onClose=${onClose}>
+    onSubmit=${async () => changeInBackground(ticket, { assignee })} onClose=${onClose}>
     ${searchField(query, setQuery)}
     <div class="targets"><${Choices} label=${t("assignee")} choices=${choices} value=${assignee} onChange=${setChosen} /></div>
   <//>`;

@@ -5,7 +5,8 @@ import { useMemo } from "../../lib/preact.js";
 import { findWork } from "../agent/store.js";
 import { isOpen } from "../agent/work.js";
 import { isConversationId } from "../paths.js";
-import { useLiveQuery } from "./data.js";
+import { useReads } from "../reads.js";
+import { isMissing, useLiveQuery } from "./data.js";
 
 /** The ticket and its entries are read together, so `ticket.conversationSequence` fits the entries. */
 /** @typedef {tickets.GetTicketResponse & {ticket: tickets.Ticket}} Page */
@@ -15,18 +16,20 @@ import { useLiveQuery } from "./data.js";
  * @typedef {{id: string, page?: Page, ticket?: tickets.Ticket, work?: import("../agent/work.js").Work}} Item
  */
 
-/** Reads pages, newest first, until they reach the entry `oldest`. @param {string} id @param {number} oldest */
-async function loadPage(id, oldest) {
-  const page = await connection.call(
-    "TicketService/GetTicket",
-    isConversationId(id) ? { conversationId: id, hasStream: isOpen(findWork(id)) } : { ticketId: id },
-  );
-  const ticketId = page.ticket?.ticketId;
+/** @param {string} id The ID of a ticket or of a conversation. */
+export function ticketRequest(id) {
+  return isConversationId(id) ? { conversationId: id, hasStream: isOpen(findWork(id)) } : { ticketId: id };
+}
+
+/** Adds earlier pages until they reach the entry `oldest`. @param {tickets.GetTicketResponse} newest @param {number} oldest */
+async function withEarlier(newest, oldest) {
+  const ticketId = newest.ticket?.ticketId;
+  let page = newest;
   while (page.hasEarlierEntries && (page.entries[0]?.sequence ?? 0) > oldest) {
     const beforeSequence = page.entries[0]?.sequence;
     const earlier = await connection.call("TicketService/GetTicket", { ticketId, beforeSequence });
-    page.entries.unshift(...earlier.entries);
-    page.hasEarlierEntries = earlier.hasEarlierEntries && earlier.entries.length > 0;
+    const hasEarlierEntries = earlier.hasEarlierEntries && earlier.entries.length > 0;
+    page = { ...page, entries: [...earlier.entries, ...page.entries], hasEarlierEntries };
   }
   return /** @type {Page} */ (page);
 }
@@ -34,8 +37,9 @@ async function loadPage(id, oldest) {
 /** Follows a ticket, which for a conversation may not exist yet. @param {string} id The ID of the ticket or of a conversation. */
 export function useTicketPage(id) {
   const range = useMemo(() => ({ oldest: Infinity }), [id]);
+  const { read, latest } = useReads();
   const query = useLiveQuery(
-    () => loadPage(id, range.oldest),
+    async () => withEarlier(await read("TicketService/GetTicket", ticketRequest(id)), range.oldest),
     [id],
     { ids: [id] },
     ({ ticketId, ticket }, page) =>
@@ -47,5 +51,6 @@ export function useTicketPage(id) {
     range.oldest = (query.data?.entries[0]?.sequence ?? 1) - 1;
     query.reload();
   }
-  return { ...query, showEarlier };
+  const kept = /** @type {Page | undefined} */ (latest("TicketService/GetTicket", ticketRequest(id)));
+  return { ...query, data: query.data ?? (isMissing(query.error) ? undefined : kept), showEarlier };
 }

@@ -19,9 +19,9 @@ import { html, useId, useRef, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { settings } from "../catalog.js";
 import { actorName, changeText } from "../timeline/history.js";
-import { setStatus } from "./actions.js";
-import { changeTicket } from "./data.js";
-import { askForAssignee, askForQueue, askForSnooze } from "./dialogs.js";
+import { setStatus, snooze } from "./actions.js";
+import { changeInBackground, changeTicket } from "./data.js";
+import { askForAssignee, askForQueue } from "./dialogs.js";
 import { REQUIRED, customFields, enumOptions, optionsIn, priorityOptions, splitList } from "./fields.js";
 import { isMerged, label, nameIn, toneOf } from "./labels.js";
 import { t } from "./messages.js";
@@ -37,13 +37,14 @@ function Tags({ ticket }) {
   function addTyped(event) {
     const control = event.currentTarget;
     const addTags = splitList(control.value.toLowerCase());
-    if (isSendKey(event) && addTags.length > 0)
-      changeTicket(ticket, { addTags }).then(() => (control.value = ""), toastError);
+    if (!isSendKey(event) || addTags.length === 0) return;
+    control.value = "";
+    changeInBackground(ticket, { addTags });
   }
   /** @param {string} tag */
   function remove(tag) {
     input.current?.focus();
-    changeTicket(ticket, { removeTags: [tag] }).catch(toastError);
+    changeInBackground(ticket, { removeTags: [tag] });
   }
   return html`<div class="chips">
     ${ticket.tags.map(
@@ -70,13 +71,13 @@ export function CommonValues({ item, ticket }) {
     checked: value === status,
     onSelect: () =>
       value === "TICKET_STATUS_SNOOZED"
-        ? askForSnooze((untilMs) => setStatus(item, value, untilMs))
+        ? snooze(item, ticket)
         : setStatus(item, /** @type {tickets.TicketStatus} */ (value)).catch(toastError),
   }));
   const priorities = priorityOptions().map(([value, name]) => ({
     label: name,
     checked: value === priority,
-    onSelect: () => changeTicket(ticket, { priority: /** @type {api.Priority} */ (value) }).catch(toastError),
+    onSelect: () => changeInBackground(ticket, { priority: /** @type {api.Priority} */ (value) }),
   }));
   /** @param {string} text */
   const face = (text) => html`<span class="clip">${plain(text)}</span>${icon("chevron-down", "s")}`;

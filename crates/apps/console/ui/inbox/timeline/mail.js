@@ -11,11 +11,12 @@ import { toast, toastError } from "../../components/toast.js";
 import { fileList, stateMark, timestamp } from "../../components/transcript-rows.js";
 import { isImage, saveFile } from "../../lib/attachments.js";
 import { connection, newId } from "../../lib/connection.js";
-import { useAction, useQuery } from "../../lib/hooks.js";
+import { useAction } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
 import { fetchSignedUrl } from "../../lib/ticket-files.js";
 import { focusRequest } from "../agent/actions.js";
 import { t } from "../messages.js";
+import { useRead } from "../reads.js";
 import { askForSplit } from "../ticket/dialogs.js";
 import { t as tickets } from "../ticket/messages.js";
 import { MailFrame } from "./frame.js";
@@ -25,12 +26,12 @@ import { ReplyActions } from "./reply-actions.js";
 /** @typedef {{ticket: tickets.Ticket, entry: tickets.TicketEntry, mail: tickets.MailHeaders}} Props */
 
 /** @param {Props} props */
-const loadMail = ({ ticket, entry }, /** @type {AbortSignal | undefined} */ signal = undefined) =>
-  connection.call("TicketService/GetTicketMail", { ticketId: ticket.ticketId, sequence: entry.sequence }, { signal });
+const mailRequest = ({ ticket, entry }) => ({ ticketId: ticket.ticketId, sequence: entry.sequence });
 
 /** @param {Props} props */
 async function downloadOriginal(props) {
-  const content = await fetchSignedUrl(async () => (await loadMail(props)).originalUrl);
+  const sign = async () => (await connection.call("TicketService/GetTicketMail", mailRequest(props))).originalUrl;
+  const content = await fetchSignedUrl(sign);
   saveFile(content, `${props.ticket.ticketId}-${props.entry.sequence}.eml`);
 }
 
@@ -86,7 +87,7 @@ function SenderNotices({ ticket, entry, mail: { from, replyTo, warning } }) {
 /** Shows the plain text until the formatted body is there, and if it cannot be loaded. @param {Props} props */
 function Body(props) {
   const { ticket, entry, mail } = props;
-  const query = useQuery(async (signal) => (mail.hasHtml ? loadMail(props, signal) : undefined), [entry.sequence]);
+  const query = useRead("TicketService/GetTicketMail", mail.hasHtml ? mailRequest(props) : undefined);
   const [contents, setContents] = useState(/** @type {import("./frame.js").Contents | undefined} */ (undefined));
   const [showsRemoteImages, setShowsRemoteImages] = useState(false);
   const [showsHistory, setShowsHistory] = useState(false);

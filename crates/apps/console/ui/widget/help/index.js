@@ -14,13 +14,13 @@ import { t } from "./messages.js";
 const TYPING_MS = 250;
 
 await Promise.all(
-  ["components/markup.css", "widget/help/help.css"].map(
+  ["../../components/markup.css", "./help.css"].map(
     (path) =>
       new Promise((resolve) => {
         document.head.append(
           Object.assign(document.createElement("link"), {
             rel: "stylesheet",
-            href: `/assets/${path}`,
+            href: import.meta.resolve(path),
             onload: resolve,
             onerror: resolve,
           }),

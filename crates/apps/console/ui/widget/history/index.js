@@ -6,6 +6,6 @@ export { TicketFooter, ticketRows } from "./ticket.js";
 
 const link = Object.assign(document.createElement("link"), {
   rel: "stylesheet",
-  href: "/assets/widget/history/history.css",
+  href: import.meta.resolve("./history.css"),
 });
 await new Promise((resolve) => document.head.append(Object.assign(link, { onload: resolve, onerror: resolve })));

@@ -1,9 +1,9 @@
 //! Reads what has changed in this node's replica of a cell, for its own streams or for another node.
 //!
 //! Only a caller who could see a ticket may learn that it is gone. Each answer's snapshot is therefore
-//! kept for a moment, and the next read finds the earlier versions in it.
+//! kept for a moment, and the next read finds the earlier versions in it. Views are counted in it too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,7 +17,9 @@ use ticket_records::scan::{ANSWER_BYTES, mentioned_in};
 use tokio::time::timeout;
 
 use super::topics::{self, changed_ids};
-use crate::stored::{CellChanges, ChangedTicket, EntryRecord, ReplicaAnswer, TicketRecord};
+use crate::stored::{
+    CellChanges, ChangedTicket, EntryRecord, Notification, ReplicaAnswer, TicketRecord,
+};
 
 /// How long a read waits for a change.
 pub(super) const POLL_WAIT: Duration = Duration::from_secs(2);
@@ -65,7 +67,8 @@ impl ChangeReader {
         })
     }
 
-    fn find(&self, cell: u32, revision: u64) -> Option<Records> {
+    /// Returns the snapshot of a recent answer.
+    pub(super) fn find(&self, cell: u32, revision: u64) -> Option<Records> {
         let kept = self.0.lock().get(&(cell, revision))?.upgrade()?;
         Some(Records::clone(&kept))
     }
@@ -93,24 +96,35 @@ async fn compare(
 ) -> Result<CellChanges, Refusal> {
     let after = previous.revision();
     let read = move |records: &Snapshot| changes_after(records, after);
-    let changes = context.store.read(current, read).await?;
+    let (changes, written) = context.store.read(current, read).await?;
     if changes.tickets.is_empty() {
         return Ok(changes);
     }
-    let read = move |records: &Snapshot| with_previous_versions(records, changes);
+    let read = move |records: &Snapshot| with_previous_versions(records, changes, &written);
     context.store.read(previous, read).await
 }
 
-fn changes_after(records: &Snapshot, after: u64) -> Result<CellChanges, Refusal> {
+/// Returns the IDs of the tickets whose parts of one kind have changed.
+fn with_changed_parts(records: &Snapshot, kind: &str, after: u64) -> BTreeSet<String> {
+    let parts = changed_ids(records, kind, after);
+    parts.iter().filter_map(|id| Some(id.split_once('/')?.0.to_owned())).collect()
+}
+
+/// Returns the changes, and the IDs of the tickets in which more than a notification was written.
+fn changes_after(
+    records: &Snapshot,
+    after: u64,
+) -> Result<(CellChanges, BTreeSet<String>), Refusal> {
     let mut changes = CellChanges {
         tickets: Vec::new(),
         topics: topics::changed(records, after)?,
         is_incomplete: topics::has_gap(records, after),
     };
-    let mut ids = changed_ids(records, TicketRecord::KIND, after);
+    let mut written = changed_ids(records, TicketRecord::KIND, after);
     // The delivery of a reply can change without its ticket.
-    let entries = changed_ids(records, EntryRecord::KIND, after);
-    ids.extend(entries.iter().filter_map(|id| Some(id.split_once('/')?.0.to_owned())));
+    written.extend(with_changed_parts(records, EntryRecord::KIND, after));
+    // A ticket leaves the view of mentions when its notification expires.
+    let ids = &written | &with_changed_parts(records, Notification::KIND, after);
     changes.is_incomplete |= ids.len() > TICKETS_MAX;
     for ticket_id in ids.into_iter().take(TICKETS_MAX) {
         let record = records.get::<TicketRecord>(&ticket_id)?.map(|stored| stored.value);
@@ -118,32 +132,37 @@ fn changes_after(records: &Snapshot, after: u64) -> Result<CellChanges, Refusal>
             audience: record.as_ref().map(TicketRecord::audience),
             previous_audience: None,
             previous_ticket: None,
+            previous_mentioned: Vec::new(),
             mentioned: mentioned_in(records, &ticket_id)?,
             ticket: record.and_then(|record| record.ticket),
             ticket_id,
         });
     }
-    Ok(changes)
+    Ok((changes, written))
 }
 
-/// Completes the changed tickets, and drops those that do not fit an answer.
+/// Completes the changed tickets. Drops those that are in fact unchanged, or do not fit an answer.
 fn with_previous_versions(
     previous: &Snapshot,
     mut changes: CellChanges,
+    written: &BTreeSet<String>,
 ) -> Result<CellChanges, Refusal> {
     let mut bytes = 0;
-    let mut kept = 0;
-    for changed in &mut changes.tickets {
+    for mut changed in std::mem::take(&mut changes.tickets) {
         if bytes >= ANSWER_BYTES {
             changes.is_incomplete = true;
             break;
+        }
+        changed.previous_mentioned = mentioned_in(previous, &changed.ticket_id)?;
+        if changed.previous_mentioned == changed.mentioned && !written.contains(&changed.ticket_id)
+        {
+            continue;
         }
         let found = previous.get::<TicketRecord>(&changed.ticket_id)?;
         changed.previous_audience = found.as_ref().map(|stored| stored.value.audience());
         changed.previous_ticket = found.and_then(|stored| stored.value.ticket);
         bytes += changed.encoded_len();
-        kept += 1;
+        changes.tickets.push(changed);
     }
-    changes.tickets.truncate(kept);
     Ok(changes)
 }

@@ -13,7 +13,7 @@ use ticket_records::criteria::Criteria;
 use ticket_records::model::Policy;
 use tokio::time::Instant;
 
-use super::subscriber::Change;
+use super::subscriber::{Change, Version};
 use crate::v1::{InboxFocus, Ticket, TicketView};
 
 /// How long a change is kept. A client has this long to report a focus after it has begun to read.
@@ -49,8 +49,8 @@ impl<'a> Focus<'a> {
     /// Returns true if a ticket is in focus, or was before this change.
     pub(super) fn includes(&self, change: &Change) -> bool {
         let Some(shown) = self.shown else { return true };
-        let is_shown = |ticket: &Ticket| {
-            names(shown, ticket) || self.views.iter().any(|view| change.is_in_view(ticket, view))
+        let is_shown = |version: &Version| {
+            names(shown, &version.ticket) || self.views.iter().any(|view| version.is_in(view))
         };
         change.involves(self.caller) || change.versions().any(is_shown)
     }

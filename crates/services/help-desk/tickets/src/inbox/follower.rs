@@ -9,15 +9,18 @@ use std::time::Duration;
 use futures::future::join3;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
-use ticket_records::counts;
+use service_kit::CELL_WAIT;
 use tokio::time::{Instant, sleep};
 
 use super::Inbox;
 use super::changes::POLL_WAIT;
-use super::subscriber::{Change, CountState, Subscriber};
+use super::subscriber::{Change, Subscriber};
+use super::view_counts::CountState;
 use super::watcher::TICK_INTERVAL;
 use crate::stored::replica_query::Kind;
-use crate::stored::{CellChanges, ChangesQuery, CountQuery, ReplicaAnswer, ReplicaQuery};
+use crate::stored::{
+    CallerViews, CellChanges, ChangesQuery, CountQuery, ReplicaAnswer, ReplicaQuery,
+};
 use crate::{replica, views};
 
 /// The pause between two reads of changes, in which they are coalesced.
@@ -28,10 +31,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// The number of streams whose views are counted in one snapshot, and share that work.
 const STREAMS_PER_COUNT: usize = 100;
-/// The number of streams in a round that are counted for changes outside their focus.
+/// The number of streams in a round that have outdated views counted, such as searches.
 const TURNS_PER_ROUND: usize = 40;
 const COUNT_PAUSE_MIN: Duration = Duration::from_secs(2);
-const COUNT_PAUSE_MAX: Duration = Duration::from_secs(30);
+const COUNT_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// How much longer than a round of counts the pause after it is, so that counting takes at most a
 /// fifth of a thread.
 const COUNT_PAUSE_FACTOR: u32 = 4;
@@ -53,11 +56,13 @@ pub(super) struct Follower {
     inbox: Arc<Inbox>,
     cell: u32,
     status: Mutex<CellStatus>,
+    /// Held while the streams have not all got the changes up to the status's revision.
+    publishing: tokio::sync::Mutex<()>,
 }
 
 impl Follower {
     pub(super) fn new(inbox: Arc<Inbox>, cell: u32) -> Self {
-        Self { inbox, cell, status: Mutex::default() }
+        Self { inbox, cell, status: Mutex::default(), publishing: tokio::sync::Mutex::default() }
     }
 
     pub(super) fn status(&self) -> CellStatus {
@@ -73,7 +78,7 @@ impl Follower {
         loop {
             let pause = match self.read_changes().await {
                 Ok(answer) => {
-                    // A count that these changes cause must see them.
+                    let _publishing = self.publishing.lock().await;
                     self.status.lock().revision = Some(answer.revision);
                     self.publish(answer.changes.unwrap_or_default()).await;
                     READ_PAUSE
@@ -148,7 +153,7 @@ impl Follower {
             sleep(TICK_INTERVAL).await;
             let started = Instant::now();
             let outdated = self.next_to_count();
-            if outdated.is_empty() {
+            if outdated.is_empty() || !self.status().has_started {
                 continue;
             }
             for subscribers in outdated.chunks(STREAMS_PER_COUNT) {
@@ -160,13 +165,14 @@ impl Follower {
         }
     }
 
-    /// Returns the streams whose counts are due. Those that only other people's work has outdated
-    /// take turns, so that a busy cell does not count every stream in every round.
+    /// Returns the streams whose counts are due. Those that have valid counts for other views take
+    /// turns, so that a busy cell does not repeat every stream's searches in every round.
     fn next_to_count(&self) -> Vec<Arc<Subscriber>> {
         let mut due = Vec::new();
         let mut waiting = Vec::new();
         for subscriber in self.inbox.subscribers() {
-            match subscriber.count_state(self.cell) {
+            let state = subscriber.counter().state(self.cell);
+            match state {
                 CountState::Current => {}
                 CountState::Outdated { since } => waiting.push((since, subscriber)),
                 CountState::Due => due.push(subscriber),
@@ -179,28 +185,32 @@ impl Follower {
 
     async fn count(&self, subscribers: &[Arc<Subscriber>]) {
         let service = &self.inbox.service;
-        let mut callers = Vec::new();
-        let mut all_views = Vec::new();
-        for subscriber in subscribers {
-            subscriber.begin_count(self.cell);
-            // `ListTicketViews` reports saved views that are corrupt.
-            let views =
-                views::local(service, &subscriber.caller).unwrap_or_else(|_| views::standard());
-            callers.push(counts::caller_views(&subscriber.caller, &views));
-            all_views.push(views);
-        }
+        let publishing = self.publishing.lock().await;
         let status = self.status();
-        let query = ReplicaQuery {
-            cell: self.cell,
-            min_revision: status.revision.unwrap_or(0),
-            kind: Some(Kind::Counts(CountQuery { callers })),
-        };
-        let answer = replica::ask(service, &query, &status.leader).await;
-        let mut counts = answer.unwrap_or_default().counts.into_iter();
-        let cells = service.context.store.cells();
-        for (subscriber, views) in subscribers.iter().zip(all_views) {
-            let counted = counts.next().map(|counts| counts.views);
-            subscriber.finish_count(self.cell, &cells, views, counted);
+        let mut callers = Vec::new();
+        for subscriber in subscribers {
+            // `ListTicketViews` reports saved views that are corrupt.
+            let views = views::local(service, &subscriber.caller);
+            subscriber.set_views(views.unwrap_or_else(|_| views::standard()));
+            let filters = subscriber.counter().begin_count(self.cell);
+            callers.push(CallerViews { caller: Some(subscriber.caller.clone()), filters });
         }
+        drop(publishing);
+        let answer = self.read_counts(&status, CountQuery { callers }).await;
+        let mut counts = answer.unwrap_or_default().counts.into_iter();
+        for subscriber in subscribers {
+            subscriber.counter().finish_count(self.cell, counts.next().map(|counts| counts.views));
+        }
+    }
+
+    /// Counts views in the snapshot from which the status's changes were read.
+    async fn read_counts(&self, status: &CellStatus, views: CountQuery) -> Option<ReplicaAnswer> {
+        let kind = Some(Kind::CountsAtRevision(views));
+        let query = ReplicaQuery { cell: self.cell, min_revision: status.revision?, kind };
+        if let Ok(answer) = self.inbox.answer(&query).await {
+            return Some(answer);
+        }
+        let context = &self.inbox.service.context;
+        replica::ask_leader(context, &query, &status.leader, CELL_WAIT).await.ok()
     }
 }

@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use proto_api::v1::Principal;
 use service_kit::RequestFacts;
-use ticket_records::counts;
 use ticket_records::criteria::{AudienceCache, Criteria, KeyedAudience};
 use ticket_records::model::Policy;
 use tokio::sync::Notify;
@@ -22,7 +21,8 @@ use super::chats::Chats;
 use super::focus::{Focus, RecentChanges};
 use super::presence::{OpenTicket, Viewers};
 use super::topics::{self, ViewerChanges};
-use crate::stored::{ChangedTicket, TopicChange, ViewCount};
+use super::view_counts::ViewCounter;
+use crate::stored::{Audience, ChangedTicket, TopicChange};
 use crate::v1::{
     ChatWaits, InboxFocus, Presence, Ticket, TicketUpdate, TicketView, WatchInboxResponse,
 };
@@ -37,78 +37,86 @@ const ORDINARY_UPDATES_PER_TICK: usize = 5;
 const RESET_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between two responses with topics, after which the client reads those lists.
 const TOPICS_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between a response and one that only has counts.
+const COUNTS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A ticket before or after a change.
+pub(super) struct Version {
+    pub(super) ticket: Ticket,
+    audience: KeyedAudience,
+    mentioned: Vec<String>,
+}
+
+impl Version {
+    fn new(
+        ticket: Option<Ticket>,
+        audience: Option<Audience>,
+        mentioned: Vec<String>,
+    ) -> Option<Self> {
+        Some(Self { ticket: ticket?, audience: KeyedAudience::new(audience?), mentioned })
+    }
+
+    /// Returns true if a view contains it. Words to search for are ignored.
+    pub(super) fn is_in(&self, view: &Criteria<'_>) -> bool {
+        (!view.filter.mentioned || self.mentioned.contains(&view.user)) && view.passes(&self.ticket)
+    }
+}
 
 /// A changed ticket, which all subscribers share.
 pub(super) struct Change {
     ticket_id: String,
-    ticket: Option<Ticket>,
-    previous_ticket: Option<Ticket>,
-    audience: Option<KeyedAudience>,
-    previous_audience: Option<KeyedAudience>,
-    mentioned: Vec<String>,
+    /// Absent if the ticket was deleted.
+    current: Option<Version>,
+    /// Absent if the ticket is new.
+    previous: Option<Version>,
 }
 
 impl Change {
     pub(super) fn new(changed: ChangedTicket) -> Self {
         Self {
             ticket_id: changed.ticket_id,
-            ticket: changed.ticket,
-            previous_ticket: changed.previous_ticket,
-            audience: changed.audience.map(KeyedAudience::new),
-            previous_audience: changed.previous_audience.map(KeyedAudience::new),
-            mentioned: changed.mentioned,
+            current: Version::new(changed.ticket, changed.audience, changed.mentioned),
+            previous: Version::new(
+                changed.previous_ticket,
+                changed.previous_audience,
+                changed.previous_mentioned,
+            ),
         }
     }
 
     /// Returns the ticket after the change and before it, as far as it existed.
-    pub(super) fn versions(&self) -> impl Iterator<Item = &Ticket> {
-        self.ticket.iter().chain(&self.previous_ticket)
+    pub(super) fn versions(&self) -> impl Iterator<Item = &Version> {
+        self.current.iter().chain(&self.previous)
     }
 
     pub(super) fn involves(&self, caller: &Principal) -> bool {
-        let mut audiences = self.audience.iter().chain(&self.previous_audience);
-        audiences.any(|keyed| keyed.audience.involved.contains(&caller.name))
+        self.versions().any(|version| version.audience.audience.involved.contains(&caller.name))
     }
 
     fn is_urgent_for(&self, caller: &Principal) -> bool {
-        self.ticket.as_ref().is_some_and(|ticket| ticket.live) || self.involves(caller)
-    }
-
-    /// Returns true if a view contains a version of the ticket. Words to search for are ignored.
-    pub(super) fn is_in_view(&self, version: &Ticket, view: &Criteria<'_>) -> bool {
-        view.passes(version) && (!view.filter.mentioned || self.mentioned.contains(&view.user))
+        self.current.as_ref().is_some_and(|version| version.ticket.live) || self.involves(caller)
     }
 
     /// Returns the update for a caller who may see the ticket.
     fn to_update(&self, views: &[(&str, Criteria<'_>)]) -> TicketUpdate {
         let mut view_ids = Vec::new();
         for (id, criteria) in views {
-            if self.ticket.as_ref().is_some_and(|ticket| self.is_in_view(ticket, criteria)) {
+            if self.current.as_ref().is_some_and(|version| version.is_in(criteria)) {
                 view_ids.push((*id).to_owned());
             }
         }
-        TicketUpdate { ticket_id: self.ticket_id.clone(), ticket: self.ticket.clone(), view_ids }
+        let ticket = self.current.as_ref().map(|version| version.ticket.clone());
+        TicketUpdate { ticket_id: self.ticket_id.clone(), ticket, view_ids }
     }
 }
 
 /// What the watcher gives all subscribers several times a second.
 pub(super) struct Tick<'a> {
     pub(super) policy: &'a Arc<Policy>,
+    pub(super) running_cells: &'a [u32],
     pub(super) missing_cells: &'a [String],
     pub(super) viewers: &'a Viewers,
     pub(super) viewer_changes: &'a Mutex<ViewerChanges>,
-}
-
-/// What has happened in a cell since a stream's last count there began.
-#[derive(Clone, Copy, Default)]
-pub(super) enum CountState {
-    /// Nothing that the caller may see has changed.
-    Current,
-    /// Only tickets outside the focus have changed.
-    Outdated { since: Instant },
-    /// A ticket in focus has changed, or there is no valid count.
-    #[default]
-    Due,
 }
 
 /// The state of one stream.
@@ -121,7 +129,7 @@ pub(super) struct Subscriber {
 struct State {
     policy: Arc<Policy>,
     audiences: AudienceCache,
-    /// The parts of the next response other than its updates and the missing cells.
+    /// The parts of the next response other than its updates, its counts and the missing cells.
     pending: WatchInboxResponse,
     /// The updates of the next response. `None` stands for a ticket that is gone for the caller.
     updates: BTreeMap<String, Option<Arc<Change>>>,
@@ -134,14 +142,9 @@ struct State {
     next_topics: Instant,
     /// The topics for all staff that wait for the stream's turn, and since when.
     broadcasts: Option<(Instant, BTreeSet<i32>)>,
-    /// The caller's views, without counts.
-    views: Vec<TicketView>,
-    /// The counts by cell and view ID.
-    counts: BTreeMap<u32, BTreeMap<String, ViewCount>>,
-    /// By cell.
-    count_states: BTreeMap<u32, CountState>,
+    counter: ViewCounter,
+    last_response: Instant,
     focus: Option<Arc<InboxFocus>>,
-    sent_views: Vec<TicketView>,
     missing_cells: Vec<String>,
     open_ticket: Option<OpenTicket>,
     /// The open ticket's conversation at the last tick. May be empty.
@@ -153,7 +156,7 @@ struct State {
 impl State {
     fn invalidate(&mut self) {
         self.is_stale = true;
-        self.count_states.clear();
+        self.counter.invalidate();
     }
 
     /// Takes the watcher's policy. If it gives other rights, everything must be read again.
@@ -166,24 +169,28 @@ impl State {
         self.policy = policy.clone();
     }
 
-    fn admits(&mut self, caller: &Principal, audience: Option<&KeyedAudience>) -> bool {
-        audience.is_some_and(|keyed| self.audiences.admits(&self.policy, caller, keyed))
+    /// Returns a version of a ticket if it exists, and the caller may see it.
+    fn visible<'a>(
+        &mut self,
+        caller: &Principal,
+        version: Option<&'a Version>,
+    ) -> Option<&'a Version> {
+        version.filter(|version| self.audiences.admits(&self.policy, caller, &version.audience))
     }
 
     /// Returns true if the caller may see a ticket, or could before this change.
     fn may_learn_of(&mut self, caller: &Principal, change: &Change) -> bool {
-        self.admits(caller, change.audience.as_ref())
-            || self.admits(caller, change.previous_audience.as_ref())
+        change.versions().any(|version| self.visible(caller, Some(version)).is_some())
     }
 
     /// Replaces the views. If one in focus was edited, its old filter may have skipped changes.
     fn set_views(&mut self, views: Vec<TicketView>) {
         for id in self.focus.iter().flat_map(|focus| &focus.view_ids) {
-            let old = self.views.iter().find(|view| view.view_id == *id);
+            let old = self.counter.views().iter().find(|view| view.view_id == *id);
             let new = views.iter().find(|view| view.view_id == *id);
             self.is_stale |= old.zip(new).is_some_and(|(old, new)| old.filter != new.filter);
         }
-        self.views = views;
+        self.counter.set_views(views);
     }
 
     fn has_open(&self, ticket_id: &str) -> bool {
@@ -192,7 +199,7 @@ impl State {
 
     /// Adds a change that the caller may learn of to the next response. Returns true if it has.
     fn add(&mut self, caller: &Principal, change: &Arc<Change>) -> bool {
-        let is_visible = self.admits(caller, change.audience.as_ref());
+        let is_visible = self.visible(caller, change.current.as_ref()).is_some();
         let id = &change.ticket_id;
         let is_open = self.has_open(id);
         if is_open && !is_visible {
@@ -200,9 +207,9 @@ impl State {
         }
         if is_open
             && let Some(open) = &mut self.open_ticket
-            && let Some(ticket) = &change.ticket
+            && let Some(current) = &change.current
         {
-            open.observe(ticket);
+            open.observe(&current.ticket);
         }
         if !self.updates.contains_key(id) && !self.reserve(is_open || change.is_urgent_for(caller))
         {
@@ -235,7 +242,7 @@ impl State {
 }
 
 impl Subscriber {
-    pub(super) fn new(caller: Principal, policy: Policy, views: Vec<TicketView>) -> Self {
+    pub(super) fn new(caller: Principal, policy: Policy, counter: ViewCounter) -> Self {
         let state = State {
             policy: Arc::new(policy),
             audiences: AudienceCache::default(),
@@ -247,11 +254,9 @@ impl Subscriber {
             topics: BTreeSet::new(),
             next_topics: Instant::now(),
             broadcasts: None,
-            views,
-            counts: BTreeMap::new(),
-            count_states: BTreeMap::new(),
+            counter,
+            last_response: Instant::now(),
             focus: None,
-            sent_views: Vec::new(),
             missing_cells: Vec::new(),
             open_ticket: None,
             viewed_conversation_id: String::new(),
@@ -272,11 +277,13 @@ impl Subscriber {
         let state = &mut *guard;
         let mut response = std::mem::take(&mut state.pending);
         response.missing_cells.clone_from(&state.missing_cells);
+        state.counter.report(&mut response);
+        state.last_response = Instant::now();
         if state.updates.is_empty() {
             return response;
         }
         let mut views = Vec::new();
-        for view in &state.views {
+        for view in state.counter.views() {
             let filter = view.filter.clone().unwrap_or_default();
             let criteria = Criteria::new(&state.policy, &self.caller, filter);
             if !criteria.is_search() {
@@ -292,22 +299,26 @@ impl Subscriber {
         response
     }
 
-    /// Adds the changed tickets of a cell that concern the caller.
+    /// Counts the changed tickets of a cell, and adds those that the client shows.
     pub(super) fn add_tickets(&self, cell: u32, changes: &[Arc<Change>]) {
+        if changes.is_empty() {
+            return;
+        }
         let mut state = self.state.lock();
         let policy = state.policy.clone();
         let shown = state.focus.clone();
-        let focus = Focus::new(&policy, &self.caller, &state.views, shown.as_deref());
+        let focus = Focus::new(&policy, &self.caller, state.counter.views(), shown.as_deref());
+        let views = state.counter.criteria(&policy, &self.caller);
         let mut has_updates = false;
         for change in changes {
-            if !state.may_learn_of(&self.caller, change) {
+            let previous = state.visible(&self.caller, change.previous.as_ref());
+            let current = state.visible(&self.caller, change.current.as_ref());
+            if previous.is_none() && current.is_none() {
                 continue;
             }
+            state.counter.apply(cell, &views, previous, current);
             if focus.includes(change) || state.has_open(&change.ticket_id) {
-                state.count_states.insert(cell, CountState::Due);
                 has_updates |= state.add(&self.caller, change);
-            } else if let Some(count @ CountState::Current) = state.count_states.get_mut(&cell) {
-                *count = CountState::Outdated { since: Instant::now() };
             }
         }
         if has_updates {
@@ -324,8 +335,8 @@ impl Subscriber {
         }
         state.is_stale |= !recent.is_complete();
         let policy = state.policy.clone();
-        let before = Focus::new(&policy, &self.caller, &state.views, previous.as_deref());
-        let after = Focus::new(&policy, &self.caller, &state.views, shown);
+        let before = Focus::new(&policy, &self.caller, state.counter.views(), previous.as_deref());
+        let after = Focus::new(&policy, &self.caller, state.counter.views(), shown);
         let mut skipped = BTreeSet::new();
         for change in recent.iter() {
             if after.includes(change) && !before.includes(change) {
@@ -408,6 +419,11 @@ impl Subscriber {
             state.next_topics = now + TOPICS_INTERVAL;
             self.updated.notify_one();
         }
+        state.counter.set_cells(tick.running_cells);
+        let may_send_counts = now >= state.last_response + COUNTS_INTERVAL;
+        if state.counter.has_new_views() || (may_send_counts && state.counter.has_new_counts()) {
+            self.updated.notify_one();
+        }
         if state.missing_cells != tick.missing_cells {
             state.missing_cells = tick.missing_cells.to_vec();
             self.updated.notify_one();
@@ -445,53 +461,14 @@ impl Subscriber {
         }
     }
 
-    /// Has all views loaded and counted again.
-    pub(super) fn recount(&self) {
-        self.state.lock().count_states.clear();
+    /// Replaces the caller's views.
+    pub(super) fn set_views(&self, views: Vec<TicketView>) {
+        self.state.lock().set_views(views);
     }
 
-    pub(super) fn count_state(&self, cell: u32) -> CountState {
-        self.state.lock().count_states.get(&cell).copied().unwrap_or_default()
-    }
-
-    /// Notes that a count begins in a cell. The caller must then call [`Self::finish_count`].
-    pub(super) fn begin_count(&self, cell: u32) {
-        self.state.lock().count_states.insert(cell, CountState::Current);
-    }
-
-    /// Stores the caller's views and their counts in one of the running `cells`. If the count has
-    /// failed, the cell keeps its earlier counts and is counted again.
-    pub(super) fn finish_count(
-        &self,
-        cell: u32,
-        cells: &[u32],
-        views: Vec<TicketView>,
-        counted: Option<Vec<ViewCount>>,
-    ) {
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        let in_cell = state.counts.entry(cell).or_default();
-        if let Some(counted) = counted {
-            *in_cell = views.iter().map(|view| view.view_id.clone()).zip(counted).collect();
-        } else {
-            state.count_states.remove(&cell);
-        }
-        state.set_views(views);
-        let mut totals = state.views.clone();
-        for cell in cells {
-            // The first totals wait for every cell.
-            let Some(in_cell) = state.counts.get(cell) else { return };
-            for view in &mut totals {
-                if let Some(count) = in_cell.get(&view.view_id) {
-                    counts::add(view, count);
-                }
-            }
-        }
-        if totals != state.sent_views {
-            state.pending.views.clone_from(&totals);
-            state.sent_views = totals;
-            self.updated.notify_one();
-        }
+    /// Gives access to the counts. A later tick sends those that have changed.
+    pub(super) fn counter(&self) -> MappedMutexGuard<'_, ViewCounter> {
+        MutexGuard::map(self.state.lock(), |state| &mut state.counter)
     }
 
     pub(super) fn open_ticket(&self) -> Option<OpenTicket> {

@@ -110,7 +110,8 @@ impl Watcher {
 
     fn tick(&mut self) -> Result<(), Refusal> {
         let subscribers = self.inbox.subscribers();
-        let missing_cells = self.follow_cells();
+        let running_cells = self.inbox.service.context.store.cells();
+        let missing_cells = self.follow_cells(&running_cells);
         self.inbox.recent.lock().expire();
         let mut local = Vec::new();
         let mut chats = BTreeSet::new();
@@ -135,6 +136,7 @@ impl Watcher {
         let policy = self.current_policy()?;
         let tick = Tick {
             policy: &policy,
+            running_cells: &running_cells,
             missing_cells: &missing_cells,
             viewers: &viewers,
             viewer_changes: &self.inbox.viewer_changes,
@@ -166,14 +168,13 @@ impl Watcher {
     }
 
     /// Keeps one follower for each running cell, and returns the names of the missing cells.
-    fn follow_cells(&mut self) -> Vec<String> {
+    fn follow_cells(&mut self, cells: &[u32]) -> Vec<String> {
         let inbox = &self.inbox;
         let context = &inbox.service.context;
-        let cells = context.store.cells();
         self.followers.retain(|cell, _| cells.contains(cell));
         let mut missing_cells = Vec::new();
         let mut is_ready = true;
-        for cell in cells {
+        for &cell in cells {
             let (follower, _) = self.followers.entry(cell).or_insert_with(|| {
                 let follower = Arc::new(Follower::new(inbox.clone(), cell));
                 let task = context.env.edge.spawn("inbox follower", follower.clone().run());
@@ -210,7 +211,8 @@ impl Watcher {
             if has_gap {
                 subscriber.invalidate();
             } else if views::owners(&subscriber.caller).iter().any(|id| view_owners.contains(id)) {
-                subscriber.recount();
+                // A count begins by loading the views.
+                subscriber.counter().invalidate();
             }
         }
         Ok(())

@@ -40,7 +40,9 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::PreviewRuleRequest => preview(service, request, call).await,
     v1::ListMacrosRequest => list_macros(service, request, call).await,
     v1::SetMacrosRequest => set_macros(service, request, call).await,
-    v1::ApplyMacroRequest => apply_macro(service, request, call).await,
+    v1::ApplyMacroRequest
+        where cell = service.common_cell(request.tickets.iter().map(|target| &target.ticket_id))
+        => apply_macro(service, request, call).await,
 });
 
 fn check_trigger(policy: &Policy, rule: &Rule) -> Result<(), Refusal> {

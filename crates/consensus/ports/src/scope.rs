@@ -1,0 +1,179 @@
+//! The scope of a request or a background job: how it reads, and what it has seen.
+//!
+//! A scope belongs to a future, so the handlers that it calls need no argument for it. It does not
+//! extend to spawned tasks. Without a scope, every read takes a quorum. `reads.rs` in `cells` applies
+//! the rules, and `docs/concepts/consistency.md` states what they guarantee.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto_api::session::Positions;
+use tokio::sync::{Notify, OnceCell, watch};
+
+/// How long a read waits for a replica that lags. A follower normally learns of a commit together
+/// with the reply to it. Asking the leader instead takes two round trips.
+const CATCH_UP_WAIT: Duration = Duration::from_millis(250);
+
+tokio::task_local! {
+    static CURRENT: Arc<Scope>;
+}
+
+/// Where the reads of a [`Scope`] go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadMode {
+    /// Each read goes to the group's leader, which confirms its term with a quorum.
+    Quorum,
+    /// Reads use this node's replicas, and nothing is written. A replica must be fresh and have
+    /// reached the session's position. Otherwise, or without a session, one barrier comes first.
+    Replica,
+    /// This node leads a cell, and reads it without a barrier. Other groups are read with a quorum.
+    Leader {
+        /// The cell.
+        cell: u32,
+        /// The only term in which a write that follows such a read can commit.
+        term: u64,
+    },
+}
+
+/// What a scope with [`ReadMode::Leader`] knows about its reads of its own cell.
+#[derive(Debug, Default)]
+pub struct LeaderReads {
+    /// The number of reads without a barrier.
+    pub count: u64,
+    /// How many of them a later commit or barrier in the same term has shown to be current.
+    pub confirmed: u64,
+    /// True once further reads take a quorum.
+    pub has_ended: bool,
+    /// True if a write was refused because the term had ended.
+    pub is_deposed: bool,
+}
+
+/// The scope of a request or a background job.
+pub struct Scope {
+    cause: &'static str,
+    mode: ReadMode,
+    /// What the client had seen before. `None` if its reads must be linearizable.
+    session: Option<Positions>,
+    /// What this scope and those around it have written and read.
+    seen: Arc<Mutex<Positions>>,
+    /// Whether the local replica of each group serves this scope.
+    sources: Mutex<BTreeMap<u32, Arc<OnceCell<bool>>>>,
+    leader_reads: Mutex<LeaderReads>,
+    wants_to_write: Notify,
+}
+
+impl Scope {
+    /// Creates the scope of a request. `cause` labels its reads and writes in the metrics.
+    pub fn request(cause: &'static str, session: Option<Positions>) -> Arc<Self> {
+        Self::new(cause, ReadMode::Quorum, session, Arc::default())
+    }
+
+    /// Creates the scope of work for which no client waits.
+    pub fn background(cause: &'static str) -> Arc<Self> {
+        Self::request(cause, Some(Positions::default()))
+    }
+
+    fn new(
+        cause: &'static str,
+        mode: ReadMode,
+        session: Option<Positions>,
+        seen: Arc<Mutex<Positions>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cause,
+            mode,
+            session,
+            seen,
+            sources: Mutex::default(),
+            leader_reads: Mutex::default(),
+            wants_to_write: Notify::new(),
+        })
+    }
+
+    /// Returns the scope of the current future.
+    pub fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(Arc::clone).ok()
+    }
+
+    /// Runs `work` in this scope.
+    pub fn run<F: Future>(self: &Arc<Self>, work: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.clone(), work)
+    }
+
+    /// Returns a scope within this one, for a node that leads `cell` in `term`.
+    pub fn as_leader(&self, cause: &'static str, cell: u32, term: u64) -> Arc<Self> {
+        Self::new(cause, ReadMode::Leader { cell, term }, self.session.clone(), self.seen.clone())
+    }
+
+    /// Runs `work` within this scope, with [`ReadMode::Replica`]. If it tries to write, it is
+    /// dropped before anything is sent, and the result is `None`.
+    pub async fn read_replicas<F: Future>(&self, work: F) -> Option<F::Output> {
+        let scope =
+            Self::new(self.cause, ReadMode::Replica, self.session.clone(), self.seen.clone());
+        tokio::select! {
+            biased;
+            output = scope.run(work) => Some(output),
+            () = scope.wants_to_write.notified() => None,
+        }
+    }
+
+    /// Ends [`Self::read_replicas`]. This never returns.
+    pub async fn refuse_write<T>(&self) -> T {
+        self.wants_to_write.notify_one();
+        std::future::pending().await
+    }
+
+    /// Returns the label of the scope in the metrics.
+    pub fn cause(&self) -> &'static str {
+        self.cause
+    }
+
+    /// Returns where its reads go.
+    pub fn mode(&self) -> ReadMode {
+        self.mode
+    }
+
+    /// Returns what the client had seen before, or `None` if its reads must be linearizable.
+    pub fn session(&self) -> Option<&Positions> {
+        self.session.as_ref()
+    }
+
+    /// Returns what the scope has written and read so far.
+    pub fn seen(&self) -> Positions {
+        self.seen.lock().clone()
+    }
+
+    /// Returns [`Self::seen`] for one group.
+    pub fn seen_of(&self, group: u32) -> u64 {
+        self.seen.lock().of(group)
+    }
+
+    /// Notes that the current scope, if there is one, has seen a group up to `position`.
+    pub fn observe(group: u32, position: u64) {
+        CURRENT.try_with(|scope| scope.seen.lock().advance(group, position)).ok();
+    }
+
+    /// Like [`Self::observe`], for what another node has seen on the scope's behalf.
+    pub fn observe_all(positions: &Positions) {
+        CURRENT.try_with(|scope| scope.seen.lock().merge(positions)).ok();
+    }
+
+    /// Returns the slot for the decision whether the local replica of a group serves this scope.
+    pub fn source(&self, group: u32) -> Arc<OnceCell<bool>> {
+        self.sources.lock().entry(group).or_default().clone()
+    }
+
+    /// Inspects or changes what the scope knows about its reads as a leader.
+    pub fn leader_reads<T>(&self, access: impl FnOnce(&mut LeaderReads) -> T) -> T {
+        access(&mut self.leader_reads.lock())
+    }
+}
+
+/// Waits briefly until a replica whose position `positions` watches has reached `wanted`. Returns
+/// false if it has not.
+pub async fn catch_up(mut positions: watch::Receiver<u64>, wanted: u64) -> bool {
+    let reached = async { positions.wait_for(|position| *position >= wanted).await.is_ok() };
+    tokio::time::timeout(CATCH_UP_WAIT, reached).await.unwrap_or(false)
+}

@@ -1,0 +1,349 @@
+//! Decides where each read of a request is served, and keeps stale reads from causing writes.
+//!
+//! Every call from this node's edge and services to a Raft group passes through [`ScopedClient`],
+//! which applies the caller's [`Scope`].
+//!
+//! Invariants:
+//!
+//! - A replica serves a session only if it has reached the session's position, and if both it and the
+//!   replica of the control group are fresh. The latter bounds the delay of a revocation.
+//! - Nothing is written in a scope that reads replicas.
+//! - What a leader decides without a barrier commits only in the term in which it read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control_state::{CONTROL_GROUP, ControlStateWatch};
+use futures::future::join_all;
+use mutants::mutant;
+use parking_lot::Mutex;
+use ports::{CallResult, LeaderClient, OpenedStream, ReadMode, Scope, catch_up};
+use proto_api::rpc::Rpc as _;
+use proto_api::v1::{
+    ErrorReason, GetConversationRequest, ListConversationsRequest, Refusal, SearchArchiveRequest,
+    SupervisorServiceGetTranscriptRequest,
+};
+use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
+use records::{Query, Records};
+use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use types::ids::CellId;
+
+use crate::{CellHost, LocalCell};
+
+/// For how long a replica is fresh, from the start of a barrier that it has applied.
+pub const FRESH_FOR: Duration = Duration::from_secs(30);
+/// The age at which a barrier is repeated. This leaves time for several elections.
+const REFRESH_AFTER: Duration = Duration::from_secs(10);
+/// How long a background barrier may take, and the pause before the next ones.
+const REFRESH_WAIT: Duration = Duration::from_secs(2);
+/// The engine's reads that need only replicated state.
+const REPLICA_METHODS: [&str; 4] = [
+    GetConversationRequest::PATH,
+    ListConversationsRequest::PATH,
+    SearchArchiveRequest::PATH,
+    SupervisorServiceGetTranscriptRequest::PATH,
+];
+/// The cause of the calls that have no scope.
+const UNSCOPED: &str = "other";
+
+const READS: MetricDesc = MetricDesc {
+    name: "antiphon_reads_total",
+    kind: MetricKind::Counter,
+    help: "Reads of a Raft group by this node's requests and background work. The cause is an RPC, a \
+           worker or a timer. The source is replica, or quorum if the read went to the leader.",
+    labels: &["cause", "source"],
+};
+const WRITES: MetricDesc = MetricDesc {
+    name: "antiphon_writes_total",
+    kind: MetricKind::Counter,
+    help: "Transactions and commands that this node's unary requests and background work sent to a \
+           Raft group, each for one log entry. The cause is an RPC, a worker or a timer.",
+    labels: &["cause"],
+};
+
+/// The metrics of a [`ScopedClient`].
+pub const METRICS: &[MetricDesc] = &[READS, WRITES];
+
+/// A local replica whose state can be trusted.
+pub(crate) enum Replica {
+    Control(ControlStateWatch),
+    Cell(Arc<LocalCell>),
+}
+
+impl Replica {
+    /// Returns the records, and notes their position in the current scope.
+    pub(crate) fn read(&self) -> Records {
+        let (group, records) = match self {
+            Self::Control(state) => (CONTROL_GROUP, state.records()),
+            Self::Cell(cell) => (cell.id.0, cell.view.records()),
+        };
+        Scope::observe(group, self.position());
+        records
+    }
+
+    fn position(&self) -> u64 {
+        match self {
+            Self::Control(state) => state.records().revision(),
+            Self::Cell(cell) => cell.view.with(|_, applied| applied.0),
+        }
+    }
+
+    fn positions(&self) -> watch::Receiver<u64> {
+        match self {
+            Self::Control(state) => state.record_revisions(),
+            Self::Cell(cell) => cell.view.applied(),
+        }
+    }
+
+    async fn reaches(&self, position: u64) -> bool {
+        self.position() >= position || catch_up(self.positions(), position).await
+    }
+
+    fn leads_in(&self, term: u64) -> bool {
+        matches!(self, Self::Cell(cell) if cell.view.serving_term() == Some(term))
+    }
+}
+
+/// A barrier that a replica has applied.
+#[derive(Clone, Copy)]
+struct Barrier {
+    started: Instant,
+    position: u64,
+}
+
+/// Sends calls to Raft groups as the current [`Scope`] allows.
+pub struct ScopedClient {
+    leaders: Arc<dyn LeaderClient>,
+    control: ControlStateWatch,
+    cells: CellHost,
+    /// The latest background barrier of each group.
+    barriers: Mutex<BTreeMap<u32, Barrier>>,
+    reads: IntCounterVec,
+    writes: IntCounterVec,
+}
+
+impl ScopedClient {
+    /// Creates a client, and keeps its replicas fresh until the node stops. They start stale.
+    pub fn start(leaders: Arc<dyn LeaderClient>, cells: &CellHost) -> Arc<Self> {
+        let deps = &cells.shared.deps;
+        let client = Arc::new(Self {
+            leaders,
+            control: deps.control.clone(),
+            cells: cells.clone(),
+            barriers: Mutex::default(),
+            reads: READS.counter_vec(),
+            writes: WRITES.counter_vec(),
+        });
+        let refreshing = deps.stop.clone().run_until_cancelled_owned(client.clone().keep_fresh());
+        deps.env.edge.spawn("replica freshness", refreshing).detach();
+        client
+    }
+
+    /// Adds the [`METRICS`] to a registry.
+    pub fn register_metrics(&self, registry: &Registry) {
+        register(registry, &self.reads);
+        register(registry, &self.writes);
+    }
+
+    /// Takes barriers for the local replicas, forever.
+    async fn keep_fresh(self: Arc<Self>) {
+        loop {
+            let cells = self.cells.voting_replicas().into_iter().map(|cell| cell.id.0);
+            let groups = cells.chain([CONTROL_GROUP]);
+            let due = groups.filter(|group| !self.has_barrier_within(*group, REFRESH_AFTER));
+            join_all(due.map(|group| timeout(REFRESH_WAIT, self.refresh(group)))).await;
+            sleep(REFRESH_WAIT).await;
+        }
+    }
+
+    /// A failure needs no report here. The status shows a group without a quorum, and a replica that
+    /// lags.
+    async fn refresh(&self, group: u32) -> Option<()> {
+        let started = Instant::now();
+        let scope = Scope::background("freshness");
+        scope.run(self.barrier(group, 0)).await.ok()?;
+        let position = scope.seen_of(group);
+        let mut positions = self.replica(group)?.positions();
+        positions.wait_for(|reached| *reached >= position).await.ok()?;
+        self.barriers.lock().insert(group, Barrier { started, position });
+        Some(())
+    }
+
+    fn has_barrier_within(&self, group: u32, age: Duration) -> bool {
+        let Some(barrier) = self.barriers.lock().get(&group).copied() else {
+            return false;
+        };
+        // A replica that is being repaired or replaced starts again from an earlier state.
+        (barrier.started.elapsed() < age || (age == FRESH_FOR && mutant!(ReplicaStaysFresh)))
+            && self.replica(group).is_some_and(|replica| replica.position() >= barrier.position)
+    }
+
+    fn replica(&self, group: u32) -> Option<Replica> {
+        if group == CONTROL_GROUP {
+            return Some(Replica::Control(self.control.clone()));
+        }
+        let cell = self.cells.voting_replica(CellId(group))?;
+        let is_sound = !cell.group.needs_repair() && cell.group.halted().borrow().is_none();
+        is_sound.then_some(Replica::Cell(cell))
+    }
+
+    /// Has a quorum confirm the group's leader, in `term` unless that is 0. The current scope has then
+    /// seen every acknowledged write.
+    async fn barrier(&self, group: u32, term: u64) -> Result<(), Refusal> {
+        // This query needs no disk.
+        let request = codec::records::query_to_wire(Query::Receipt(String::new()), None);
+        self.ask_leader(ForwardCall { group, term, ..ForwardCall::new(&request) }).await.map(drop)
+    }
+
+    /// Sends a read to the group's leader, whatever the scope allows.
+    pub(crate) async fn ask_leader(&self, call: ForwardCall) -> CallResult {
+        self.count_read("quorum");
+        self.leaders.call(call).await
+    }
+
+    fn count_read(&self, source: &str) {
+        let cause = Scope::current().map_or(UNSCOPED, |scope| scope.cause());
+        self.reads.with_label_values(&[cause, source]).inc();
+    }
+
+    /// Returns the local replica of a group if the current scope may read it now.
+    ///
+    /// # Errors
+    /// Fails if the scope needs a barrier, and the group's leader does not confirm one.
+    pub(crate) async fn readable(&self, group: u32) -> Result<Option<Replica>, Refusal> {
+        let scope = Scope::current().filter(|scope| scope.mode() != ReadMode::Quorum);
+        let Some((scope, replica)) = scope.and_then(|scope| Some((scope, self.replica(group)?)))
+        else {
+            return Ok(None);
+        };
+        let is_readable = match scope.mode() {
+            ReadMode::Leader { cell, term } => {
+                cell == group && replica.leads_in(term) && begin_leader_read(&scope)
+            }
+            _ => {
+                let source = scope.source(group);
+                let is_source = source.get_or_try_init(|| self.prepare(&scope, group, &replica));
+                *is_source.await? && replica.position() >= scope.seen_of(group)
+            }
+        };
+        if is_readable {
+            self.count_read("replica");
+        }
+        Ok(is_readable.then_some(replica))
+    }
+
+    /// Makes a replica recent enough for a scope. Returns false if it lags too much.
+    async fn prepare(&self, scope: &Scope, group: u32, replica: &Replica) -> Result<bool, Refusal> {
+        if let Some(session) = scope.session()
+            && self.has_barrier_within(CONTROL_GROUP, FRESH_FOR)
+            && self.has_barrier_within(group, FRESH_FOR)
+            && (mutant!(ReadIgnoresToken) || replica.reaches(session.of(group)).await)
+        {
+            return Ok(true);
+        }
+        self.barrier(group, 0).await?;
+        Ok(replica.reaches(scope.seen_of(group)).await)
+    }
+
+    /// See [`ports::RecordStore::confirm_reads`].
+    pub(crate) async fn confirm_reads(&self) -> Result<(), Refusal> {
+        if let Some(scope) = Scope::current()
+            && let ReadMode::Leader { cell, term } = scope.mode()
+        {
+            let (count, confirmed) = scope.leader_reads(|reads| (reads.count, reads.confirmed));
+            if confirmed < count {
+                self.barrier(cell, term).await?;
+                scope.leader_reads(|reads| reads.confirmed = count.max(reads.confirmed));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, call: ForwardCall) -> CallResult {
+        let needs_no_leader = call.is_for_service() || REPLICA_METHODS.contains(&&*call.method);
+        if needs_no_leader && self.readable(call.group).await?.is_some() {
+            match self.leaders.call(ForwardCall { is_replica_read: true, ..call.clone() }).await {
+                Err(refused) if refused.reason() == ErrorReason::NotLeader => {}
+                result => return result,
+            }
+        }
+        if call.is_for_service() {
+            self.leaders.call(call).await
+        } else {
+            self.ask_leader(call).await
+        }
+    }
+
+    async fn write(&self, call: ForwardCall) -> CallResult {
+        let Some(scope) = Scope::current() else {
+            return self.send_write(UNSCOPED, call).await;
+        };
+        match scope.mode() {
+            ReadMode::Quorum => {}
+            ReadMode::Replica => return scope.refuse_write().await,
+            ReadMode::Leader { cell, term } if cell == call.group => {
+                return self.write_as_leader(&scope, term, call).await;
+            }
+            // No term guards another group, so everything that was read must be confirmed first.
+            ReadMode::Leader { .. } => {
+                scope.leader_reads(|reads| reads.has_ended = true);
+                self.confirm_reads().await?;
+            }
+        }
+        self.send_write(scope.cause(), call).await
+    }
+
+    async fn write_as_leader(&self, scope: &Scope, term: u64, mut call: ForwardCall) -> CallResult {
+        let (count, confirmed) = scope.leader_reads(|reads| (reads.count, reads.confirmed));
+        let is_fenced = confirmed < count && !mutant!(CommitInAnyTerm);
+        if is_fenced {
+            call.term = term;
+        }
+        let is_entry = !call.is_for_service();
+        let result = self.send_write(scope.cause(), call).await;
+        scope.leader_reads(|reads| match result.as_ref().map_err(Refusal::reason) {
+            // A spooled message waits for the next leader, which decides about it afresh.
+            Err(ErrorReason::Spooled) => {
+                reads.confirmed = count.max(reads.confirmed);
+                reads.is_deposed = false;
+            }
+            Err(ErrorReason::NotLeader) => reads.is_deposed |= is_fenced,
+            Ok(_) if is_entry => reads.confirmed = count.max(reads.confirmed),
+            _ => {}
+        });
+        result
+    }
+
+    async fn send_write(&self, cause: &str, call: ForwardCall) -> CallResult {
+        if !call.is_for_service() {
+            self.writes.with_label_values(&[cause]).inc();
+        }
+        self.leaders.call(call).await
+    }
+}
+
+/// Returns true, and notes the read, if a leader's scope may still read without a barrier.
+fn begin_leader_read(scope: &Scope) -> bool {
+    scope.leader_reads(|reads| {
+        reads.count += u64::from(!reads.has_ended);
+        !reads.has_ended
+    })
+}
+
+#[async_trait::async_trait]
+impl LeaderClient for ScopedClient {
+    async fn call(&self, mut call: ForwardCall) -> CallResult {
+        if call.is_for_service() {
+            let session = Scope::current().and_then(|scope| scope.session().cloned());
+            call.session = session.map(Into::into);
+        }
+        if call.read_only { self.read(call).await } else { self.write(call).await }
+    }
+
+    async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
+        self.leaders.open(first).await
+    }
+}

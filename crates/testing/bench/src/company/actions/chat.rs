@@ -1,0 +1,154 @@
+//! The actions of a live chat.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use client::api::agent_session_response::Response;
+use client::api::{CloseRequest, OpenRequest, SendRequest};
+use client::{BoxIo, Client, ClientDeps, Options};
+use platform::Env;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::{Bench, Desk, SETTLE, SHOWN_TIMEOUT, timed};
+use crate::company::desk::next_response;
+use crate::company::page::{Page, Site};
+use crate::company::script::{Variables, variables};
+use crate::soak::routing_config;
+
+/// The messages of a chat. The customer and the agent take turns.
+const MESSAGES: u64 = 20;
+/// The time between two of them.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The responses of the agent's session that can wait to be read.
+const RESPONSES_MAX: usize = 1_024;
+
+/// A customer, and the agent who serves them.
+struct Parties<'a> {
+    env: Env,
+    customer: Client,
+    page: &'a Page,
+    responses: mpsc::Receiver<Response>,
+}
+
+fn client(env: &Env, site: &Site) -> anyhow::Result<Client> {
+    let (network, random, executor) = (env.network.clone(), env.random.fork(), env.edge.clone());
+    let deps = ClientDeps {
+        dial: Arc::new(move |address: String| {
+            let network = network.clone();
+            async move { Ok(Box::new(network.dial(&address).await?) as BoxIo) }
+        }),
+        random: Arc::new(move || random.next_u64()),
+        spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
+    };
+    let options = Options { learn_endpoints: false, ..Options::default() };
+    let client = Client::connect_with(vec![site.address.clone()], options, deps)?;
+    Ok(client.with_token(&site.admin_token)?)
+}
+
+fn with(known: &Variables, more: Value) -> Variables {
+    known.clone().into_iter().chain(variables(more)).collect()
+}
+
+impl Parties<'_> {
+    /// Opens a chat and has the agent accept it. Returns what their page then knows about it.
+    async fn start(&mut self, customer: &str) -> anyhow::Result<Variables> {
+        let request = OpenRequest {
+            account: routing_config::account(0, false),
+            customer: customer.to_owned(),
+            text: "Hello".to_owned(),
+            ..OpenRequest::default()
+        };
+        let id = self.customer.call(request).await?.conversation_id;
+        let mut stream = self.customer.customer().stream_conversation(&id, 0);
+        let reading = async move { while stream.next().await.is_some() {} };
+        self.env.edge.spawn("customer", reading).detach();
+        let offer = loop {
+            match timeout(SHOWN_TIMEOUT, self.responses.recv()).await {
+                Ok(Some(Response::Offer(offer))) => break offer,
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => bail!("the chat was not offered"),
+            }
+        };
+        let script = &self.page.company.script.desk;
+        let mut known = variables(json!({
+            "conversationId": id,
+            "offerId": offer.offer_id,
+            "ownerEpoch": offer.owner_epoch.to_string(),
+            "sequence": offer.conversation.context("the offer is empty")?.last_sequence,
+            "nextTicketId": "",
+        }));
+        known = self.page.perform(&script.see_offer, known).await;
+        sleep(PAUSE).await;
+        known = self.page.perform(&script.accept_offer, known).await;
+        Ok(self.page.perform(&script.open_chat, known).await)
+    }
+
+    /// Plays a whole chat, and returns the longest time that a message took.
+    async fn play(&mut self, customer: &str) -> anyhow::Result<Duration> {
+        let mut known = self.start(customer).await?;
+        let script = &self.page.company.script.desk;
+        let id = known["conversationId"].as_str().unwrap_or_default().to_owned();
+        let mut longest = Duration::ZERO;
+        for number in 2..=MESSAGES {
+            sleep(PAUSE).await;
+            let text = format!("Message {number}");
+            if number % 2 == 0 {
+                let reply =
+                    json!({"messageId": format!("{id}-{number}"), "text": text, "sentMs": 0});
+                let answering = self.page.perform(&script.answer_chat, with(&known, reply));
+                longest = longest.max(timed(answering).await.0);
+            } else {
+                let message =
+                    SendRequest { conversation_id: id.clone(), text, ..SendRequest::default() };
+                let (waited, sent) = timed(self.customer.call(message)).await;
+                longest = longest.max(waited);
+                known = with(&known, json!({"sequence": sent?.sequence}));
+                self.page.perform(&script.read_message, known.clone()).await;
+            }
+        }
+        self.customer.call(CloseRequest { conversation_id: id, ..CloseRequest::default() }).await?;
+        sleep(PAUSE).await;
+        self.page.perform(&script.finish_chat, known).await;
+        Ok(longest)
+    }
+}
+
+impl Bench {
+    /// Measures a whole chat, and then a return to an open one.
+    pub(super) async fn chat(&mut self, site: &Site, desk: &Desk) -> anyhow::Result<()> {
+        let page = &*desk.page;
+        let script = &page.company.script.desk;
+        let failed = |failure: crate::soak::state::Failure| anyhow!("{}", failure.message);
+        let mut session = page.stream(&script.session).await.map_err(failed)?;
+        let Some(Response::Welcome(welcome)) = next_response(&mut session).await.map_err(failed)?
+        else {
+            bail!("the agent's session did not begin");
+        };
+        page.set("session", welcome.session.to_string().into());
+        let (sender, responses) = mpsc::channel(RESPONSES_MAX);
+        let polling = desk.page.clone();
+        let holding = async move {
+            let reading = async {
+                while let Ok(response) = next_response(&mut session).await {
+                    response.and_then(|response| sender.try_send(response).ok());
+                }
+            };
+            tokio::join!(reading, polling.poll(&polling.company.script.desk.polls));
+        };
+        let _holding = self.env.edge.spawn("agent session", holding).abort_on_drop();
+        page.perform(&script.go_ready, Variables::new()).await;
+        sleep(SETTLE).await;
+
+        let mut parties =
+            Parties { env: self.env.clone(), customer: client(&self.env, site)?, page, responses };
+        let playing = async { Ok((parties.play("kim").await?, ())) };
+        self.measure("whole_chat", SETTLE, Box::pin(playing)).await?;
+        let known = parties.start("lee").await?;
+        sleep(SETTLE).await;
+        let switching = page.perform(&script.open_chat, known);
+        self.measure("switch_chat", SETTLE, async { Ok(timed(switching).await) }).await.map(drop)
+    }
+}

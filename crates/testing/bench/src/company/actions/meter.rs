@@ -1,0 +1,164 @@
+//! Three nodes in this process, and the counts of what they do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use acd::command::Command;
+use anyhow::Context as _;
+use platform::Env;
+use server::Node;
+use server::dev::{DevCluster, DevOptions, SITES, dev};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{sleep, timeout};
+use types::ids::CellId;
+
+use crate::company::cluster::routing_toml;
+use crate::company::page::Site;
+
+/// The round-trip time between the two sites at which agents work.
+pub const ROUND_TRIP: Duration = Duration::from_millis(ROUND_TRIP_MS);
+const ROUND_TRIP_MS: u64 = 200;
+/// The round-trip time to the third site, which must make no difference to them.
+const SLOW_ROUND_TRIP_MS: u64 = 600;
+/// How long the cells may take to start, and their leaders to move to their own sites.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// The timer that samples the wallboard every 15 seconds.
+const SAMPLING: &str = "wallboard_sampling";
+
+/// How often each thing has happened, by its cause.
+pub type Tally = BTreeMap<String, u64>;
+
+/// A cluster on a simulated network.
+pub struct Meter {
+    env: Env,
+    dev: DevCluster,
+}
+
+/// The counters of the cluster at one time.
+pub struct Reading {
+    /// The end of each cell's log.
+    logs: Vec<(CellId, u64)>,
+    quorum_reads: Tally,
+}
+
+/// Names a log entry by its command, and by the kinds of the records that it writes.
+fn describe(command: &Command) -> String {
+    let Command::Txn(txn) = command else {
+        return format!("{command:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+    };
+    let keys = txn.puts.iter().map(|record| &record.key).chain(&txn.deletes);
+    let mut kinds = Vec::from_iter(keys.map(records::Key::kind));
+    kinds.sort_unstable();
+    kinds.dedup();
+    kinds.join(" + ")
+}
+
+impl Meter {
+    /// Starts the nodes, and waits until each leads its own site's cell.
+    pub async fn start(env: &Env) -> anyhow::Result<Self> {
+        let options = DevOptions {
+            port: 0,
+            wan: true,
+            round_trips: [
+                ("sha", "fra", ROUND_TRIP_MS),
+                ("sha", "iad", SLOW_ROUND_TRIP_MS),
+                ("fra", "iad", SLOW_ROUND_TRIP_MS),
+            ],
+            one_cell: false,
+            routing_config: Some(routing_toml(SITES.len(), SITES.len())),
+            ..DevOptions::default()
+        };
+        let dev = dev(env.clone(), options).await?;
+        let settled = async {
+            dev.all_cells_running().await;
+            while !dev.nodes().iter().all(Node::leads_a_cell) {
+                sleep(ROUND_TRIP).await;
+            }
+        };
+        timeout(START_TIMEOUT, settled).await.context("the cluster did not start")?;
+        Ok(Self { env: env.clone(), dev })
+    }
+
+    /// Returns the site with this name.
+    pub fn site(&self, name: &str) -> anyhow::Result<Site> {
+        let index = SITES.iter().position(|(site, _)| *site == name).context("unknown site")?;
+        Ok(Site {
+            network: self.env.network.clone(),
+            address: self.dev.api_addresses().swap_remove(index),
+            admin_token: "dev".to_owned(),
+        })
+    }
+
+    /// Reads the counters.
+    pub async fn read(&self) -> anyhow::Result<Reading> {
+        let inspector = self.dev.nodes()[0].inspector();
+        let cells = inspector.control().cells.keys().copied().collect::<Vec<_>>();
+        let logs = cells.into_iter().map(|cell| (cell, inspector.last_log(cell.0))).collect();
+        let mut quorum_reads = Tally::new();
+        for node in self.dev.nodes() {
+            let page = self.metrics(node).await?;
+            for (cause, count) in page.lines().filter_map(quorum_read_sample) {
+                *quorum_reads.entry(cause.to_owned()).or_default() += count;
+            }
+        }
+        Ok(Reading { logs, quorum_reads })
+    }
+
+    async fn metrics(&self, node: &Node) -> anyhow::Result<String> {
+        let address = node.addresses().admin.context("the node has no admin port")?;
+        let mut connection = self.env.network.dial(&address.to_string()).await?;
+        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
+        let mut page = String::new();
+        connection.read_to_string(&mut page).await?;
+        Ok(page)
+    }
+
+    async fn commands_since(&self, before: &Reading) -> Vec<Command> {
+        let inspector = self.dev.nodes()[0].inspector();
+        let mut commands = Vec::new();
+        for (cell, end) in &before.logs {
+            commands.extend(inspector.commands(*cell, end + 1, usize::MAX).await);
+        }
+        commands
+    }
+
+    /// Returns the number of tickets that were written since a reading.
+    pub async fn tickets_since(&self, before: &Reading) -> usize {
+        let mut tickets = BTreeSet::new();
+        for command in self.commands_since(before).await {
+            if let Command::Txn(txn) = command {
+                let keys = txn.puts.iter().map(|record| record.key.clone());
+                tickets.extend(keys.filter(|key| key.kind() == "ticket"));
+            }
+        }
+        tickets.len()
+    }
+
+    /// Returns the cells' log entries and the quorum reads since a reading. What a cluster does at
+    /// a fixed rate is left out: it compares its replicas, keeps them fresh, samples the wallboard, and
+    /// trims its event feeds.
+    pub async fn since(&self, before: &Reading) -> anyhow::Result<(Tally, Tally)> {
+        let mut entries = Tally::new();
+        for command in self.commands_since(before).await {
+            if !matches!(command, Command::Checkpoint(_)) {
+                *entries.entry(describe(&command)).or_default() += 1;
+            }
+        }
+        entries.remove(SAMPLING);
+        // An entry without records trims the event feed.
+        entries.remove("");
+        let mut quorum_reads = self.read().await?.quorum_reads;
+        quorum_reads.retain(|cause, count| {
+            *count -= before.quorum_reads.get(cause).copied().unwrap_or(0);
+            *count > 0 && cause != "freshness" && cause != SAMPLING
+        });
+        Ok((entries, quorum_reads))
+    }
+}
+
+/// Parses a line of the metrics page, if it counts the quorum reads of a cause.
+fn quorum_read_sample(line: &str) -> Option<(&str, u64)> {
+    let (labels, count) = line.strip_prefix("antiphon_reads_total{")?.split_once("} ")?;
+    let (_, cause) = labels.split_once("cause=\"").filter(|_| labels.contains("\"quorum\""))?;
+    Some((cause.split('"').next()?.rsplit('.').next()?, count.parse().ok()?))
+}
