@@ -3,11 +3,13 @@
 //! Queues are polled once per second. Free agents are polled as often while work waits, and at once
 //! when a conversation needs a decision.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::ids::{CellId, QueueId};
+use types::routing_config::Priority;
 
-use crate::reports::{LoadReport, Loads, QueueReports, WorkCategory};
+use crate::reports::{LoadReport, Loads, QueueReports, WaitingRun, WorkCategory};
 
 /// Interval between queries that no conversation waits for, in milliseconds.
 pub(crate) const REPORT_INTERVAL_MS: u64 = 1_000;
@@ -17,6 +19,9 @@ const RENEW_AFTER_MS: u64 = 250;
 const FREE_AGENTS_TTL_MS: u64 = 500;
 /// The longest round trip for which a decision waits, in milliseconds.
 const ROUND_TRIP_MAX_MS: u64 = 700;
+/// How long after a cell's first eligible agent has signed in every other cell has learned of it and
+/// sent its requests, in milliseconds.
+const NEWLY_STAFFED_MS: u64 = 2_500;
 
 /// The router's knowledge of one other cell.
 #[derive(Debug, Default)]
@@ -36,6 +41,10 @@ pub(crate) struct Peer {
 pub(crate) struct Peers {
     known: BTreeMap<CellId, Peer>,
     pub(crate) reports: BTreeMap<CellId, LoadReport>,
+    /// When a cell was found to have its first eligible agent for a category, if that was recently.
+    newly_staffed: BTreeMap<(CellId, WorkCategory), u64>,
+    /// The first waiting chat of each cell's queues, and when that was reported.
+    heads: BTreeMap<CellId, (u64, BTreeMap<QueueId, WaitingRun>)>,
 }
 
 impl Peers {
@@ -64,9 +73,13 @@ impl Peers {
         peer.is_failing = true;
         peer.staffed = Some(BTreeSet::new());
         self.reports.remove(&cell);
+        self.heads.remove(&cell);
     }
 
-    pub(crate) fn on_queues(&mut self, cell: CellId, reports: &QueueReports) {
+    pub(crate) fn on_queues(&mut self, cell: CellId, reports: &QueueReports, at_ms: u64) {
+        let heads =
+            reports.iter().filter_map(|(queue, it)| Some((queue.clone(), *it.line.first()?)));
+        self.heads.insert(cell, (at_ms, heads.collect()));
         let staffed = reports.iter().filter(|(_, report)| report.is_staffed);
         self.get_mut(cell).staffed = Some(staffed.map(|(queue, _)| queue.clone()).collect());
     }
@@ -79,8 +92,38 @@ impl Peers {
         at_ms: u64,
     ) {
         let Loads { loads, last_request } = loads;
-        let loads = categories.into_iter().zip(loads).collect();
+        let loads = BTreeMap::from_iter(categories.into_iter().zip(loads));
+        self.newly_staffed.retain(|_, since_ms| at_ms < *since_ms + NEWLY_STAFFED_MS);
+        for (category, earlier) in self.reports.get(&cell).into_iter().flat_map(|it| &it.loads) {
+            let is_staffed = loads.get(category).is_some_and(|load| load.staffed_from.is_some());
+            if is_staffed && earlier.staffed_from.is_none() {
+                self.newly_staffed.insert((cell, category.clone()), at_ms);
+            }
+        }
         self.reports.insert(cell, LoadReport { at_ms, last_request, loads });
+    }
+
+    /// Returns true if a conversation must leave a cell's agents to an earlier chat of a third cell
+    /// for now. No requests wait in a cell without eligible agents, so its first agent would otherwise
+    /// go to whichever cell notices them first.
+    pub(crate) fn must_yield(
+        &self,
+        cell: CellId,
+        category: &WorkCategory,
+        priority: Priority,
+        waited_ms: u64,
+        now_ms: u64,
+    ) -> bool {
+        let is_new = self.newly_staffed.iter().any(|((staffed, kind), since_ms)| {
+            *staffed == cell && kind == category && now_ms < since_ms + NEWLY_STAFFED_MS
+        });
+        let is_ahead = |(at_ms, heads): &(u64, BTreeMap<QueueId, WaitingRun>)| {
+            heads.get(&category.queue).is_some_and(|head| {
+                let head_ms = head.waited_ms.saturating_add(now_ms.saturating_sub(*at_ms));
+                (head.priority, Reverse(head_ms)) < (priority, Reverse(waited_ms))
+            })
+        };
+        is_new && self.heads.iter().any(|(other, heads)| *other != cell && is_ahead(heads))
     }
 
     /// Returns the age of a cell's report of a category, in milliseconds.

@@ -271,7 +271,10 @@ impl Placer<'_, '_> {
             cost_ms: site_cost_ms(inputs, &category.queue, cell),
             best: None,
         };
-        let Some(load) = load else {
+        let (priority, waited_ms) =
+            (candidate.key.priority, candidate.key.waited_ms(inputs.cell_now));
+        let must_yield = peers.must_yield(cell, category, priority, waited_ms, inputs.now_ms);
+        let Some(load) = load.filter(|_| !must_yield) else {
             return sample;
         };
         if peers.is_current(cell, category, inputs.now_ms) {

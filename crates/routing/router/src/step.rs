@@ -575,7 +575,7 @@ impl Router {
             }
             (RouterAction::QueryQueues(_), ActionOutcome::Queues(reports)) => {
                 self.peers.get_mut(cell).round_trip_ms = at.now_ms - since_ms;
-                self.peers.on_queues(cell, &reports);
+                self.peers.on_queues(cell, &reports, at.now_ms);
                 self.not_before.insert(ActionKey::Queues(cell), since_ms + REPORT_INTERVAL_MS);
             }
             (RouterAction::Exchange(_, exchange), ActionOutcome::Replies(replies)) => {
