@@ -147,11 +147,17 @@ pub fn routing_toml(chats: usize, desks: usize) -> String {
             "[channel_account.{name}]\nchannel = \"{channel}\"\nsite = \"{site}\"\nqueue = \"{queue}\"\n"
         )
     };
+    // The loaded tickets that are active stay waiting. If they were offered, they would fill the desks.
+    let takes_no_backlog =
+        |index| format!("[agent.{}.count_max]\nbacklog = 0\n", routing_config::agent_id(index));
     [
         routing_config::generate(chats, desks),
+        // A channel needs an agent who could serve it. This one never signs in.
+        format!("[channel.backlog]\ncost = 1\n[agent.absent]\nname = \"A\"\nsite = \"{site}\"\n"),
+        (0..desks).map(takes_no_backlog).collect(),
         "[channel.email]\ncost = 1\n[queue.mail]\ndistribution = \"pick\"\nwaiting_max = 1000000\n"
             .to_owned(),
-        account(data::ACCOUNT, "web", "support"),
+        account(data::ACCOUNT, "backlog", "support"),
         account(mailbox::ACCOUNT, "email", "mail"),
     ]
     .concat()
@@ -180,6 +186,6 @@ mod tests {
     #[test]
     fn default_configuration_is_valid() {
         let config = codec::routing_toml::parse(&routing_toml(2_000, 1_000)).unwrap();
-        assert_eq!(config.agents.len(), 1_000);
+        assert_eq!(config.agents.len(), 1_001);
     }
 }
