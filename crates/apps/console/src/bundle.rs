@@ -16,7 +16,7 @@ use service_kit::locales;
 
 use crate::texts::{self, Catalogs};
 
-/// The start of a version, which tells it from a folder's name.
+/// The prefix that distinguishes a version from a folder name in an asset's path.
 pub(crate) const VERSION_PREFIX: &str = "v-";
 const ENTRY_START: &str = "<script type=\"module\" src=\"/assets/";
 

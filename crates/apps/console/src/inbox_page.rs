@@ -32,7 +32,7 @@ use crate::{Console, v1};
 
 /// How long a call waits for its optional parts. This allows for one round trip to any site.
 const PARTS_WAIT: Duration = Duration::from_secs(1);
-/// The most mails in a response, and the size of their HTML at which it takes no more.
+/// A response stops adding mails at this count, or at this total size of their HTML.
 const MAILS_MAX: usize = 32;
 const MAIL_BYTES_MAX: usize = 1 << 20;
 /// The number of mails that are read at the same time.
@@ -239,7 +239,8 @@ fn customer_tickets(filter: TicketFilter) -> ListTicketsRequest {
     }
 }
 
-/// Returns an identity's profile, with the tickets of all of its identities or of none.
+/// Returns an identity's profile, and the tickets of each of its identities. If one of those lists
+/// fails, all are left out.
 async fn profile(
     reader: Reader<'_>,
     identity: Option<IdentityKey>,

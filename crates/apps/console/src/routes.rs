@@ -191,7 +191,7 @@ fn page(
     preloading_page(console, path, &[], embedders, request)
 }
 
-/// Like [`page`], for a page whose script goes on to load the modules `later`.
+/// Like [`page`], and also preloads `later`, the modules that the page's script imports on demand.
 fn preloading_page(
     console: &Console,
     path: &str,

@@ -160,7 +160,7 @@ impl Scope {
         CURRENT.try_with(|scope| scope.seen.lock().merge(positions)).ok();
     }
 
-    /// Returns the slot for the decision whether the local replica of a group serves this scope.
+    /// Returns the cached decision whether this scope reads a group from the local replica.
     pub fn source(&self, group: u32) -> Arc<OnceCell<bool>> {
         self.sources.lock().entry(group).or_default().clone()
     }

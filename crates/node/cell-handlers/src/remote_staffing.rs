@@ -40,7 +40,7 @@ impl LeaderHandler {
             }
             let queue = state.queue_for(open)?;
             let config = state.routing_config()?;
-            // The answer only chooses between two texts.
+            // The result only selects one of these texts, so equal texts need no query.
             let texts = &config.queues.get(&queue)?.texts;
             if texts.greeting == texts.no_agents {
                 return None;

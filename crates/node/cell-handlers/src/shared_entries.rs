@@ -118,7 +118,7 @@ impl LeaderHandler {
     /// Commits a transaction together with those that wait. With `may_wait`, it first waits itself.
     pub(super) async fn commit_shared(&self, txn: Arc<Txn>, may_wait: bool) -> Outcome {
         let term = self.handle.serving_term().map_err(|error| action_error(&error))?;
-        // Trimming the feed shares no entry, so it does not end the others' wait either.
+        // A transaction without records, such as a trim of the feed, leaves the others waiting.
         if written(&txn).next().is_none() {
             return self.commit_alone(txn, term).await;
         }
@@ -136,7 +136,7 @@ impl LeaderHandler {
         }
         let entries = into_entries(std::mem::take(&mut *self.waiting_txns.lock()));
         let leader = self.clone();
-        // The other transactions must not depend on this caller's patience.
+        // A separate task commits, so that canceling this call does not cancel the others.
         let committing = async move {
             join_all(entries.into_iter().map(|entry| leader.commit_entry(entry))).await;
         };

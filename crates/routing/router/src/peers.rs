@@ -19,8 +19,8 @@ const RENEW_AFTER_MS: u64 = 250;
 const FREE_AGENTS_TTL_MS: u64 = 500;
 /// The longest round trip for which a decision waits, in milliseconds.
 const ROUND_TRIP_MAX_MS: u64 = 700;
-/// How long after a cell's first eligible agent has signed in every other cell has learned of it and
-/// sent its requests, in milliseconds.
+/// The time that all cells need to notice a cell's first eligible agent and to send their requests,
+/// in milliseconds.
 const NEWLY_STAFFED_MS: u64 = 2_500;
 
 /// The router's knowledge of one other cell.

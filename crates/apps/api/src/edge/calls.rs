@@ -62,7 +62,7 @@ impl Edge {
         }
     }
 
-    /// Returns what executes the calls that the services on this node make to `methods`.
+    /// Returns the dispatcher through which this node's services call `methods`.
     pub fn dispatcher(&self, methods: MethodTable) -> Arc<dyn Dispatcher> {
         Arc::new(EdgeDispatcher { edge: self.clone(), methods })
     }

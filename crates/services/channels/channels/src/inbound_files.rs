@@ -95,8 +95,8 @@ impl Service {
         self.store_attachments(incoming, message).await
     }
 
-    /// Returns a mail's bodies if all are small enough to commit with it, and names them in
-    /// `incoming`. Otherwise, or if it is not delivered, it needs [`Self::store_bodies`].
+    /// Returns a mail's bodies if all are small enough to commit with it, and refers to them in
+    /// `incoming`. After `None` or a failed delivery, the caller must call [`Self::store_bodies`].
     pub(crate) fn name_small_bodies(
         &self,
         incoming: &mut Incoming,

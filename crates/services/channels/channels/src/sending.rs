@@ -80,10 +80,10 @@ pub(crate) struct Sending<'a> {
     pub(crate) message: Queued,
     /// The writes that commit with that progress.
     writes: Transaction,
-    /// The end of the outbox's task, if nothing follows this message. It commits with the message's
-    /// removal unless it conflicts.
+    /// The deletion of the thread's `OutboxTask`, if this is its last message. It commits with the
+    /// message's removal unless it conflicts.
     pub(crate) last_writes: Option<Transaction>,
-    /// True if it has.
+    /// True once `last_writes` has committed.
     pub(crate) has_ended_task: bool,
 }
 
