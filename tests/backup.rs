@@ -87,6 +87,21 @@ fn backup_files(machine: &Machine) -> anyhow::Result<Vec<(PathBuf, Vec<u8>)>> {
 }
 
 #[tokio::test]
+async fn customer_export_contains_the_files_that_no_transcript_names() -> anyhow::Result<()> {
+    let machine = Machine::new()?;
+    init(&machine).await?;
+    let node = machine.serve("").await?;
+    let id = open(&machine, &node, "erika").await?;
+    node.succeed(&format!("conversation attachment upload {id} routing.toml")).await?;
+    node.succeed("customer export web-de:erika --to export").await?;
+    ensure!(machine.path("export/conversations").join(id).join("transcript.json").exists());
+    let files = Vec::from_iter(fs::read_dir(machine.path("export/files"))?);
+    let [Ok(file)] = &files[..] else { anyhow::bail!("expected one file: {files:?}") };
+    ensure!(fs::read(file.path())? == fs::read(data("routing.toml"))?);
+    node.kill().await
+}
+
+#[tokio::test]
 async fn single_node_has_no_redundancy_and_stores_no_recovery_key_or_erased_text()
 -> anyhow::Result<()> {
     let machine = Machine::new()?;

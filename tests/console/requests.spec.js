@@ -112,7 +112,7 @@ async function workOnMail(page, { step, allow }, { phone, mail }) {
 
 /** Accepts two chats, returns to the first, and finishes it. */
 async function workOnChats(page, { step, allow }, team) {
-  // These reads follow the ticket's first changes and the visitor's details, at some time early in a chat.
+  // These calls create the profile, or follow the ticket's first changes and the visitor's details, early in a chat.
   const [accepted, confirmed, repeatedReads] = desk.accept_offer;
   allow(repeatedReads);
   const accept = [desk.see_offer, accepted, confirmed, desk.open_chat];

@@ -12,7 +12,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use rust_embed::{EmbeddedFile, RustEmbed};
-use service_kit::locales;
+use service_kit::{hex, locales};
+use types::fingerprint::Fingerprint;
 
 use crate::texts::{self, Catalogs};
 
@@ -34,22 +35,23 @@ pub(crate) struct Bundle {
 impl Bundle {
     /// Reads the embedded files, or in a debug build the source tree.
     pub(crate) fn read() -> Self {
-        let mut hash = Fingerprint::default();
-        // Texts and pages are derived from the files by code, which can change with a release.
-        hash.add(env!("CARGO_PKG_VERSION").as_bytes());
         let mut files = BTreeMap::new();
+        let mut catalogs = Catalogs::new();
+        // Texts and pages are derived from the files by code, which can change with a release.
+        let mut hash = Fingerprint::default().text(env!("CARGO_PKG_VERSION"));
         for path in BTreeSet::from_iter(Ui::iter()) {
             if let Some(file) = Ui::get(&path) {
-                files.insert(path.to_string(), hash.add_file(&path, file));
+                hash = hash.text(&path).text(&hex(&file.metadata.sha256_hash()));
+                files.insert(path.to_string(), content(file));
             }
         }
-        let mut catalogs = Catalogs::new();
         for tag in locales::languages() {
             if let Some(file) = locales::json(tag) {
-                catalogs.insert(tag, hash.add_file(tag, file));
+                hash = hash.text(tag).text(&hex(&file.metadata.sha256_hash()));
+                catalogs.insert(tag, content(file));
             }
         }
-        Self { version: format!("{VERSION_PREFIX}{:016x}", hash.0), files, catalogs }
+        Self { version: format!("{VERSION_PREFIX}{:016x}", hash.finish()), files, catalogs }
     }
 
     /// Returns a file, or the texts under `locales/`. `path` may come from a client.
@@ -96,30 +98,10 @@ impl Bundle {
     }
 }
 
-/// A 64-bit FNV-1a hash. Its input is the files' names and SHA-256 hashes.
-struct Fingerprint(u64);
-
-impl Default for Fingerprint {
-    fn default() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-}
-
-impl Fingerprint {
-    fn add(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        }
-    }
-
-    /// Adds a file, and returns its content.
-    fn add_file(&mut self, name: &str, file: EmbeddedFile) -> Bytes {
-        self.add(name.as_bytes());
-        self.add(&file.metadata.sha256_hash());
-        match file.data {
-            Cow::Borrowed(embedded) => Bytes::from_static(embedded),
-            Cow::Owned(read) => Bytes::from(read),
-        }
+fn content(file: EmbeddedFile) -> Bytes {
+    match file.data {
+        Cow::Borrowed(embedded) => Bytes::from_static(embedded),
+        Cow::Owned(read) => Bytes::from(read),
     }
 }
 

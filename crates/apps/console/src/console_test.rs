@@ -6,7 +6,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, request};
 use axum::response::Response;
-use service_kit::{Registry, testing};
+use bytes::Bytes;
+use proto_api::v1::Refusal;
+use service_kit::{PeerHandler, Registry, ServiceContext, testing};
 use ticket_model::v1::{ActorKind, MailHeaders, TicketEntry};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
@@ -17,8 +19,12 @@ use crate::{Console, LocalNode, add_routes, register};
 
 fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
     let (context, memory) = testing::context(platform::memory::env(1), config::Config::default());
+    (start_in(&context, dev_credentials), memory)
+}
+
+fn start_in(context: &ServiceContext, dev_credentials: bool) -> Arc<Console> {
     let mut registry = Registry::default();
-    let widgets = widget::register(&context, &mut registry, watch::channel(None).1);
+    let widgets = widget::register(context, &mut registry, watch::channel(None).1);
     let node = LocalNode {
         id: 1,
         site: "fra".to_owned(),
@@ -27,7 +33,7 @@ fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
         dev_credentials,
         control: Box::new(Arc::default),
     };
-    (register(&context, &mut registry, node, widgets), memory)
+    register(context, &mut registry, node, widgets)
 }
 
 async fn send(request: request::Builder) -> Response {
@@ -95,10 +101,44 @@ async fn page_preloads_its_static_imports_from_immutable_addresses() {
 }
 
 #[tokio::test]
-async fn asset_of_another_version_is_not_found_and_not_cached() {
+async fn asset_of_an_unknown_version_is_not_found_and_not_cached() {
     let script = send(Request::get("/assets/v-0123456789abcdef/app/main.js")).await;
     assert_eq!(script.status(), StatusCode::NOT_FOUND);
     assert_eq!(script.headers()["cache-control"], "no-cache");
+}
+
+/// A node that has one script, of the version `v-2`.
+struct UpgradedNode;
+
+#[async_trait::async_trait]
+impl PeerHandler for UpgradedNode {
+    async fn handle(&self, path: Bytes) -> Result<Bytes, Refusal> {
+        match &*path {
+            b"" => Ok("v-2".into()),
+            b"v-2/app/main.js" => Ok("new".into()),
+            _ => panic!("the node was asked for {path:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn asset_of_another_version_comes_from_a_node_that_runs_it() {
+    let (mut context, _) = testing::context(platform::memory::env(1), config::Config::default());
+    let cluster = testing::MemoryCluster::default();
+    cluster.nodes.lock().push(testing::reachable_node("iad-n1", "iad"));
+    context.cluster = Arc::new(cluster);
+    let console = start_in(&context, false);
+    let own = format!("{}/app/main.js", console.files.version());
+    assert!(console.handle(own.into()).await.is_ok());
+    assert!(console.handle("v-2/app/main.js".into()).await.is_err());
+
+    let upgraded: Arc<dyn PeerHandler> = Arc::new(UpgradedNode);
+    context.peers.serve(crate::other_versions::METHOD, &upgraded);
+    assert_eq!(console.fetch_asset("v-3/app/main.js").await, None);
+    let request = Request::get("/assets/v-2/app/main.js").body(Body::empty()).unwrap();
+    let script = add_routes(axum::Router::new(), &console).oneshot(request).await.unwrap();
+    assert_eq!(script.headers()["content-type"], "text/javascript; charset=utf-8");
+    assert_eq!(axum::body::to_bytes(script.into_body(), usize::MAX).await.unwrap(), "new");
 }
 
 #[test]

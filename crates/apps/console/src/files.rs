@@ -33,6 +33,10 @@ impl Content {
             None => (headers, self.plain.clone()).into_response(),
         }
     }
+
+    fn to_immutable_response(&self, request: &HeaderMap) -> Response {
+        (COMMON, [(header::CACHE_CONTROL, IMMUTABLE)], self.to_response(request)).into_response()
+    }
 }
 
 /// A bundle, and the contents that have been made from it.
@@ -44,6 +48,10 @@ struct Served {
 impl Served {
     fn new(bundle: Bundle) -> Arc<Self> {
         Arc::new(Self { bundle, contents: Mutex::default() })
+    }
+
+    fn asset(&self, path: &str) -> Option<Content> {
+        self.content(path, asset_type(path)?, || self.bundle.file(path))
     }
 
     /// Returns the content for `key`, and calls `make` only the first time.
@@ -92,23 +100,21 @@ impl Files {
     /// Returns a script, style sheet, image or texts. `path` may come from a client. HTML files are
     /// excluded, because they must not be served without their security headers.
     ///
-    /// A path that starts with this node's version may be cached forever, and another version is not
-    /// found. A path without a version is revalidated.
+    /// A path that starts with this node's version may be cached forever. A path without a version
+    /// is revalidated. Other versions are not found here, and [`crate::other_versions`] fetches them.
     pub(crate) fn asset(&self, path: &str, request: &HeaderMap) -> Response {
         let served = self.current();
         let version = &served.bundle.version;
-        let (is_versioned, path) = match path.split_once('/') {
-            Some((first, rest)) if first == version => (true, rest),
-            Some((first, _)) if first.starts_with(VERSION_PREFIX) => return not_found(),
-            _ => (false, path),
+        let (is_versioned, path) = match split_version(path) {
+            Some((wanted, rest)) if wanted == version => (true, rest),
+            Some(_) => return not_found(),
+            None => (false, path),
         };
-        let read = |media_type| served.content(path, media_type, || served.bundle.file(path));
-        let Some(content) = asset_type(path).and_then(read) else {
+        let Some(content) = served.asset(path) else {
             return not_found();
         };
         if is_versioned {
-            let caching = [(header::CACHE_CONTROL, IMMUTABLE)];
-            return (COMMON, caching, content.to_response(request)).into_response();
+            return content.to_immutable_response(request);
         }
         let tag = format!("\"{version}\"");
         let is_current =
@@ -122,6 +128,19 @@ impl Files {
         ([(header::ETAG, format!("W/{tag}"))], COMMON, response).into_response()
     }
 
+    /// Returns true if `path` names an asset of another version than this node's.
+    pub(crate) fn is_of_other_version(&self, path: &str) -> bool {
+        let is_other = |(version, _)| version != self.current().bundle.version;
+        asset_type(path).is_some() && split_version(path).is_some_and(is_other)
+    }
+
+    /// Returns the asset at a path that starts with this node's version, uncompressed.
+    pub(crate) fn versioned_bytes(&self, path: &str) -> Option<Bytes> {
+        let served = self.current();
+        let (_, path) = split_version(path).filter(|found| found.0 == served.bundle.version)?;
+        Some(served.asset(path)?.plain)
+    }
+
     /// Returns an HTML file that also preloads the modules `later`. It has no ETag, because its
     /// security headers can change without it.
     pub(crate) fn page(&self, path: &str, later: &[&str], request: &HeaderMap) -> Response {
@@ -132,6 +151,17 @@ impl Files {
             None => not_found(),
         }
     }
+}
+
+/// Returns the response for a versioned asset that another node has provided.
+pub(crate) fn relayed_asset(path: &str, plain: Bytes, request: &HeaderMap) -> Option<Response> {
+    let content = Content { media_type: asset_type(path)?, plain, compressed: None };
+    Some(content.to_immutable_response(request))
+}
+
+/// Splits an asset's path after its version, if it has one.
+fn split_version(path: &str) -> Option<(&str, &str)> {
+    path.split_once('/').filter(|(first, _)| first.starts_with(VERSION_PREFIX))
 }
 
 fn gzip(data: &[u8]) -> Option<Vec<u8>> {

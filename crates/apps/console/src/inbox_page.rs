@@ -169,8 +169,11 @@ async fn conversation_parts(
         language: request.language.clone(),
         ..GetAssistOptionsRequest::default()
     };
+    // A contact can create or renew the profile. The thread must not wait for that write, so it then
+    // lacks this part.
+    let customer = GetCustomerRequest { conversation_id: id(), ..GetCustomerRequest::default() };
     let (customer, tickets, assist, visitor, annotations, translations) = tokio::join!(
-        reader.optional(GetCustomerRequest { conversation_id: id(), ..Default::default() }),
+        reader.console.context.store.unless_writing(reader.optional(customer)),
         reader.optional(customer_tickets(filter)),
         reader.optional(assist),
         reader.optional(GetVisitorDetailsRequest { conversation_id: id() }),
@@ -178,7 +181,7 @@ async fn conversation_parts(
         reader.optional(ListTranslationsRequest { conversation_id: id(), ..Default::default() }),
     );
     Some(v1::GetThreadResponse {
-        customer,
+        customer: customer.flatten(),
         customer_tickets: Vec::from_iter(tickets),
         assist,
         visitor,

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `routes`, `files` | The HTTP routes, their security headers, and the files that they return. |
 //! | `bundle` | The files' version, and the list of modules that a page preloads. |
+//! | `other_versions` | The files of the versions that other nodes run during an upgrade. |
 //! | `texts` | The parts of the translation catalogs that the pages load. |
 //! | `origins` | The public URLs of the nodes, and the browser origins that may call the API. |
 //! | `names` | The names that screens show in place of IDs. |
@@ -26,6 +27,7 @@ mod files;
 mod inbox_page;
 mod names;
 mod origins;
+mod other_versions;
 mod routes;
 mod texts;
 #[cfg(test)]
@@ -33,7 +35,7 @@ mod texts_test;
 
 use std::sync::Arc;
 
-use service_kit::{Registry, ServiceContext};
+use service_kit::{PeerHandler, Registry, ServiceContext};
 use topology::ControlState;
 use types::ids::SiteId;
 use widget::Widgets;
@@ -83,6 +85,7 @@ pub struct Console {
     node: LocalNode,
     widgets: Arc<Widgets>,
     files: files::Files,
+    other_versions: other_versions::OtherVersions,
 }
 
 /// Adds the service to a node, and starts to publish the node's public URL.
@@ -99,7 +102,9 @@ pub fn register(
         node,
         widgets,
         files: files::Files::default(),
+        other_versions: other_versions::OtherVersions::default(),
     });
+    context.peers.serve(other_versions::METHOD, &(console.clone() as Arc<dyn PeerHandler>));
     registry.serve(&v1::SCHEMA, &[declare, inbox_page::declare], console.clone());
     let publishing = origins::publish(console.clone());
     context.env.edge.spawn("public URL", publishing).detach();

@@ -4,13 +4,13 @@ use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::header;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 
 use crate::Console;
-use crate::files::not_found;
+use crate::files::{not_found, relayed_asset};
 
 /// The screens of the staff console. The page itself interprets the rest of the path, and leads
 /// from `desk` and `tickets` to the inbox.
@@ -50,7 +50,7 @@ pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
     };
     let mut router = router
         .route("/", serve(home))
-        .route("/assets/{*path}", serve(asset))
+        .route("/assets/{*path}", get(asset).with_state(console.clone()))
         .route("/confirm-email", serve(confirm_email_page))
         .route("/favicon.ico", serve(favicon))
         .route("/mail-frame", serve(mail_frame))
@@ -79,13 +79,18 @@ fn home(console: &Console, request: &Request) -> Response {
     }
 }
 
-fn asset(console: &Console, request: &Request) -> Response {
-    let path = request.uri().path().strip_prefix("/assets/").unwrap_or_default();
+async fn asset(State(console): State<Arc<Console>>, uri: Uri, headers: HeaderMap) -> Response {
+    let path = uri.path().strip_prefix("/assets/").unwrap_or_default();
+    if console.files.is_of_other_version(path) {
+        let fetched = console.fetch_asset(path).await;
+        let response = fetched.and_then(|bytes| relayed_asset(path, bytes, &headers));
+        return response.unwrap_or_else(not_found);
+    }
     // The help center's pages come from another service. Each of them loads this file.
     if path == "theme.css" {
         console.files.reload();
     }
-    console.files.asset(path, request.headers())
+    console.files.asset(path, &headers)
 }
 
 fn favicon(console: &Console, request: &Request) -> Response {

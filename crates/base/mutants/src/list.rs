@@ -54,6 +54,8 @@ impl MutantInfo {
             Mutant::VoteByCommitted => "partial-append",
             Mutant::RollbackUnnoticed => "disk-rollback",
             Mutant::TrustOwnClock => "far-clock",
+            Mutant::CommitInAnyTerm | Mutant::AnswerWithoutBarrier => "freeze",
+            Mutant::ReplicaStaysFresh => "isolate",
             Mutant::LostSessionUnassigns | Mutant::ReleaseNotRouted | Mutant::MergedWaitCounts => {
                 "none"
             }

@@ -59,7 +59,7 @@ pub struct Scope {
     /// What this scope and those around it have written and read.
     seen: Arc<Mutex<Positions>>,
     /// Whether the local replica of each group serves this scope.
-    sources: Mutex<BTreeMap<u32, Arc<OnceCell<bool>>>>,
+    sources: Arc<Mutex<BTreeMap<u32, Arc<OnceCell<bool>>>>>,
     leader_reads: Mutex<LeaderReads>,
     wants_to_write: Notify,
 }
@@ -67,7 +67,7 @@ pub struct Scope {
 impl Scope {
     /// Creates the scope of a request. `cause` labels its reads and writes in the metrics.
     pub fn request(cause: &'static str, session: Option<Positions>) -> Arc<Self> {
-        Self::new(cause, ReadMode::Quorum, session, Arc::default())
+        Arc::new(Self::new(cause, ReadMode::Quorum, session, Arc::default()))
     }
 
     /// Creates the scope of work for which no client waits.
@@ -80,16 +80,16 @@ impl Scope {
         mode: ReadMode,
         session: Option<Positions>,
         seen: Arc<Mutex<Positions>>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
+    ) -> Self {
+        Self {
             cause,
             mode,
             session,
             seen,
-            sources: Mutex::default(),
+            sources: Arc::default(),
             leader_reads: Mutex::default(),
             wants_to_write: Notify::new(),
-        })
+        }
     }
 
     /// Returns the scope of the current future.
@@ -104,14 +104,29 @@ impl Scope {
 
     /// Returns a scope within this one, for a node that leads `cell` in `term`.
     pub fn as_leader(&self, cause: &'static str, cell: u32, term: u64) -> Arc<Self> {
-        Self::new(cause, ReadMode::Leader { cell, term }, self.session.clone(), self.seen.clone())
+        let mode = ReadMode::Leader { cell, term };
+        Arc::new(Self::new(cause, mode, self.session.clone(), self.seen.clone()))
     }
 
     /// Runs `work` within this scope, with [`ReadMode::Replica`]. If it tries to write, it is
     /// dropped before anything is sent, and the result is `None`.
     pub async fn read_replicas<F: Future>(&self, work: F) -> Option<F::Output> {
-        let scope =
+        let mut scope =
             Self::new(self.cause, ReadMode::Replica, self.session.clone(), self.seen.clone());
+        if self.mode == ReadMode::Replica {
+            scope.sources = self.sources.clone();
+        }
+        scope.run_until_write(work).await
+    }
+
+    /// Like [`Self::read_replicas`], but ignores the session, so that the reads are linearizable.
+    pub async fn read_after_barriers<F: Future>(&self, work: F) -> Option<F::Output> {
+        let scope = Self::new(self.cause, ReadMode::Replica, None, self.seen.clone());
+        scope.run_until_write(work).await
+    }
+
+    async fn run_until_write<F: Future>(self, work: F) -> Option<F::Output> {
+        let scope = Arc::new(self);
         tokio::select! {
             biased;
             output = scope.run(work) => Some(output),

@@ -144,6 +144,30 @@ impl Store {
         }
     }
 
+    /// Runs a part of a read-only RPC. If the part is about to write, it ends with `None`, and the
+    /// rest of the RPC continues to read this node's replicas.
+    pub async fn unless_writing<F: Future>(&self, part: F) -> Option<F::Output> {
+        match Scope::current() {
+            Some(scope) => scope.read_replicas(part).await,
+            None => Some(part.await),
+        }
+    }
+
+    /// Runs linearizable reads with one barrier for each group, instead of a quorum for each read.
+    ///
+    /// # Errors
+    /// Returns the refusal of `reads`, or `INTERNAL` if it tries to write.
+    pub async fn after_barriers<T>(
+        &self,
+        reads: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let Some(scope) = Scope::current() else {
+            return reads.await;
+        };
+        let result = scope.read_after_barriers(reads).await;
+        result.unwrap_or_else(|| Err(internal("a read has tried to write")))
+    }
+
     /// Runs lookups in a snapshot of a cell, on a thread that may wait for the disk.
     ///
     /// # Errors

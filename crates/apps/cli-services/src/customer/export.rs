@@ -16,7 +16,8 @@ use cli_core::{OutputFormat, json};
 use client::{Client, api};
 use customers::v1::ExportCustomerRequest;
 use proto_api::v1::ErrorReason;
-use serde_json::json;
+use reqwest::Url;
+use serde_json::{Value, json};
 
 use super::{connect, find, identity_without_profile};
 use crate::attachment;
@@ -53,6 +54,7 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
     let dir = partial.path();
     let mut conversations = 0_u64;
     let mut files = 0_u64;
+    let mut other_files = Vec::new();
     loop {
         let page = client.call(request.clone()).await?;
         if request.page_token.is_empty() {
@@ -62,6 +64,7 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
             } else {
                 eprintln!("{} has no profile", args.customer);
             }
+            other_files = listed_files(&page.records_json)?;
             write(&dir.join("records.json"), page.records_json)?;
         }
         for conversation in page.conversations {
@@ -74,6 +77,7 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
                 };
                 let name = file_name(&format!("{attachment:.12}-{name}"));
                 write(&dir.join("files").join(name), bytes)?;
+                other_files.retain(|file| file.id != attachment);
                 files += 1;
             }
             conversations += 1;
@@ -83,15 +87,48 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
         }
         request.page_token = page.next_page_token;
     }
+    for ListedFile { id, name, path } in other_files {
+        let Some(bytes) = fetch(&target, &path).await? else {
+            eprintln!("warning: the file {name} no longer exists");
+            continue;
+        };
+        write(&dir.join("files").join(file_name(&format!("{id:.12}-{name}"))), bytes)?;
+        files += 1;
+    }
     fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
     match args.conn.output {
         OutputFormat::Json => outln!("{}", json!({"conversations": conversations, "files": files})),
         OutputFormat::Table => {
             let to = to.display();
             eprintln!("wrote {to}; conversations: {conversations}, files: {files}");
+            eprintln!("review it first: it includes internal notes and mail with third parties");
         }
     }
     Ok(Exit::Ok)
+}
+
+/// A file of the customer, such as a mail's body or a ticket's attachment.
+struct ListedFile {
+    id: String,
+    name: String,
+    /// The signed path, which every node serves.
+    path: String,
+}
+
+/// Returns the files that the exported records name.
+fn listed_files(records_json: &str) -> Result<Vec<ListedFile>, CliError> {
+    let invalid = || CliError::new("the server's list of the customer's files is invalid");
+    let records: Value = serde_json::from_str(records_json).map_err(|_| invalid())?;
+    let parse = |file: &Value| {
+        let url: Url = file["url"].as_str()?.parse().ok()?;
+        Some(ListedFile {
+            id: file["id"].as_str()?.to_owned(),
+            name: file["name"].as_str()?.to_owned(),
+            path: url.path().to_owned(),
+        })
+    };
+    let files = records["attachment"].as_array().into_iter().flatten();
+    files.map(|file| parse(file).ok_or_else(invalid)).collect()
 }
 
 /// Makes text from the server safe as one path component, and keeps its extension.
@@ -149,7 +186,7 @@ async fn transcript(
     Ok(files)
 }
 
-/// Fetches a file from the first node that serves it. Returns `None` if it no longer exists.
+/// Returns a conversation's file, or `None` if it no longer exists.
 async fn download(
     client: &Client,
     target: &Target,
@@ -164,7 +201,12 @@ async fn download(
         Err(error) if error.reason == ErrorReason::NotFound => return Ok(None),
         found => found?.path,
     };
-    match attachment::transfer(target, reqwest::Method::GET, &path, Vec::new()).await {
+    fetch(target, &path).await
+}
+
+/// Fetches a signed path from the first node that serves it. Returns `None` if the file is gone.
+async fn fetch(target: &Target, path: &str) -> Result<Option<Vec<u8>>, CliError> {
+    match attachment::transfer(target, reqwest::Method::GET, path, Vec::new()).await {
         Err(error) if error.reason.as_deref() == Some("NOT_FOUND") => Ok(None),
         fetched => fetched.map(Some),
     }

@@ -183,7 +183,7 @@ impl Service {
         Ok(json!(records).to_string())
     }
 
-    /// Asks all services at once. In turn, their round trips between sites would outlast a call.
+    /// Asks all services at once. Their reads of one subject share a barrier for each cell.
     async fn export_from_services(
         &self,
         subject: &DataSubject,
@@ -193,7 +193,7 @@ impl Service {
         for service in &services {
             exports.push(service.export(subject));
         }
-        let found = try_join_all(exports).await?;
+        let found = self.context.store.after_barriers(try_join_all(exports)).await?;
         Ok(found.into_iter().flatten().collect())
     }
 

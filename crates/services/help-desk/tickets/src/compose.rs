@@ -34,7 +34,8 @@ const QUOTABLE_ENTRIES: u32 = 50;
 const BODY_NAME: &str = "message.html";
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::SendNewMailRequest => send_new(service, request, call).await,
+    v1::SendNewMailRequest where cell = recipient_cell(service, request)
+        => send_new(service, request, call).await,
     v1::GetTicketMailRequest => get_mail(service, request, call).await,
     v1::GetSignatureRequest => get_signature(service, call).await,
     v1::SetSignatureRequest => set_signature(service, request, call).await,
@@ -347,6 +348,12 @@ impl Service {
             ..TicketRecord::default()
         })
     }
+}
+
+/// Returns the cell of a new mail's first recipient, who becomes the ticket's customer.
+fn recipient_cell(service: &Service, request: &v1::SendNewMailRequest) -> Option<u32> {
+    let recipients = request.mail.as_ref()?.recipients(&service.own_addresses().ok()?).ok()?;
+    service.context.cluster.cell_for_customer(&request.account, recipients.to.first()?).ok()
 }
 
 async fn send_new(

@@ -44,17 +44,18 @@ const HEARTBEAT: &str = "AgentService/Heartbeat";
 /// The highest allowed round trips, log entries, quorum reads, RPCs and bytes of each action.
 ///
 /// They are today's counts, with a margin for sizes and for the burst. Lower them when a count falls.
-const LIMITS: [(&str, [u64; 5]); 10] = [
+const LIMITS: [(&str, [u64; 5]); 11] = [
     ("sign_in", [2, 1, 1, 13, 4_000]),
     ("list_view", [0, 0, 0, 1, 5_000]),
     ("search", [0, 1, 0, 3, 2_000]),
     ("open_mail", [0, 1, 0, 2, 3_000]),
+    ("open_new_chat", [0, 1, 0, 2, 2_000]),
     ("switch_chat", [0, 0, 0, 2, 2_000]),
     ("reply_own_site", [1, 8, 2, 4, 5_000]),
     ("reply_other_site", [2, 8, 4, 4, 5_000]),
     ("mail_in", [4, 5, 0, 0, 0]),
     ("mail_burst", [15, 1_000, 12, 0, 0]),
-    ("whole_chat", [1, 38, 14, 41, 8_000]),
+    ("whole_chat", [1, 38, 14, 42, 8_000]),
 ];
 const COUNT_NAMES: [&str; 5] = ["round_trips", "entries", "quorum_reads", "rpcs", "bytes"];
 

@@ -29,7 +29,7 @@ use tonic::codegen::{Bytes, http};
 use tower::ServiceExt as _;
 
 use super::Company;
-use super::script::{self, Action, Call, Method, Poll, Variables};
+use super::script::{self, Call, Method, Poll, Variables};
 use crate::load;
 use crate::soak::state::{CALL_TIMEOUT, Failure, RETRY_DELAY};
 
@@ -274,7 +274,7 @@ impl Page {
     }
 
     /// Makes the calls of an action. Returns `local` with the variables that they keep.
-    pub async fn perform(&self, action: &Action, mut local: Variables) -> Variables {
+    pub async fn perform(&self, action: &[Vec<Call>], mut local: Variables) -> Variables {
         for step in action {
             let results = join_all(step.iter().map(|call| self.call(call, &local))).await;
             for (call, result) in step.iter().zip(results) {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use platform::Random;
 use ports::{CONTROL_GROUP, Scope};
 use proto_api::session::Positions;
@@ -54,7 +55,7 @@ pub fn start(context: &ServiceContext, checker: &Checker) {
         let writing = async {
             for _ in 0..ROUNDS {
                 let led = Vec::from_iter(load.store.led_groups().into_iter().map(|led| led.0));
-                let raised = futures::future::join_all(led.into_iter().map(|led| load.raise(led)));
+                let raised = join_all(led.into_iter().map(|led| load.raise(led)));
                 tokio::join!(raised, load.pause());
             }
         };
@@ -63,7 +64,8 @@ pub fn start(context: &ServiceContext, checker: &Checker) {
                 load.pause().await;
                 let groups = load.store.groups();
                 let group = groups[load.random.below(groups.len() as u64) as usize];
-                drop(tokio::join!(load.read_as_leader(group), load.read_in_sessions(group)));
+                let as_leader = join_all(groups.iter().map(|group| load.read_as_leader(*group)));
+                drop(tokio::join!(as_leader, load.read_in_sessions(group)));
             }
         };
         tokio::join!(writing, reading);

@@ -22,6 +22,9 @@ use crate::soak::routing_config;
 const MESSAGES: u64 = 20;
 /// The time between two of them.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The pause before a measurement in an open chat. After longer ones, a routing deadline would add
+/// a log entry to the last measurement.
+const SETTLE_BRIEFLY: Duration = Duration::from_secs(2);
 /// The responses of the agent's session that can wait to be read.
 const RESPONSES_MAX: usize = 1_024;
 
@@ -53,8 +56,8 @@ fn with(known: &Variables, more: Value) -> Variables {
 }
 
 impl Parties<'_> {
-    /// Opens a chat and has the agent accept it. Returns what their page then knows about it.
-    async fn start(&mut self, customer: &str) -> anyhow::Result<Variables> {
+    /// Opens a chat, and waits until the agent has seen its offer. Returns what their page then knows.
+    async fn offer(&mut self, customer: &str) -> anyhow::Result<Variables> {
         let request = OpenRequest {
             account: routing_config::account(0, false),
             customer: customer.to_owned(),
@@ -73,23 +76,24 @@ impl Parties<'_> {
             }
         };
         let script = &self.page.company.script.desk;
-        let mut known = variables(json!({
+        let known = variables(json!({
             "conversationId": id,
             "offerId": offer.offer_id,
             "ownerEpoch": offer.owner_epoch.to_string(),
             "sequence": offer.conversation.context("the offer is empty")?.last_sequence,
             "nextTicketId": "",
         }));
-        known = self.page.perform(&script.see_offer, known).await;
+        let known = self.page.perform(&script.see_offer, known).await;
         sleep(PAUSE).await;
-        known = self.page.perform(&script.accept_offer, known).await;
-        Ok(self.page.perform(&script.open_chat, known).await)
+        Ok(known)
     }
 
     /// Plays a whole chat, and returns the longest time that a message took.
     async fn play(&mut self, customer: &str) -> anyhow::Result<Duration> {
-        let mut known = self.start(customer).await?;
+        let mut known = self.offer(customer).await?;
         let script = &self.page.company.script.desk;
+        known = self.page.perform(&script.accept_offer, known).await;
+        known = self.page.perform(&script.open_chat, known).await;
         let id = known["conversationId"].as_str().unwrap_or_default().to_owned();
         let mut longest = Duration::ZERO;
         for number in 2..=MESSAGES {
@@ -117,7 +121,7 @@ impl Parties<'_> {
 }
 
 impl Bench {
-    /// Measures a whole chat, and then a return to an open one.
+    /// Measures a whole chat, the first look at a new customer's chat, and a return to that.
     pub(super) async fn chat(&mut self, site: &Site, desk: &Desk) -> anyhow::Result<()> {
         let page = &*desk.page;
         let script = &page.company.script.desk;
@@ -146,8 +150,15 @@ impl Bench {
             Parties { env: self.env.clone(), customer: client(&self.env, site)?, page, responses };
         let playing = async { Ok((parties.play("kim").await?, ())) };
         self.measure("whole_chat", SETTLE, Box::pin(playing)).await?;
-        let known = parties.start("lee").await?;
-        sleep(SETTLE).await;
+        let known = parties.offer("lee").await?;
+        // The last step creates the profile. In a browser, it follows the opening of the thread.
+        let (panels, accepting) = script.accept_offer.split_last().context("no step accepts")?;
+        let known = page.perform(accepting, known).await;
+        sleep(SETTLE_BRIEFLY).await;
+        let opening = timed(page.perform(&script.open_chat, known));
+        let known = self.measure("open_new_chat", SETTLE, async { Ok(opening.await) }).await?;
+        let known = page.perform(std::slice::from_ref(panels), known).await;
+        sleep(SETTLE_BRIEFLY).await;
         let switching = page.perform(&script.open_chat, known);
         self.measure("switch_chat", SETTLE, async { Ok(timed(switching).await) }).await.map(drop)
     }
