@@ -72,6 +72,11 @@ impl NodeInspector {
         std::iter::once(control).chain(cells).collect()
     }
 
+    /// Subscribes to changes of the applied index of a cell's local replica.
+    pub fn applied(&self, cell: CellId) -> Option<tokio::sync::watch::Receiver<u64>> {
+        Some(self.running.cells.get(cell)?.view.applied())
+    }
+
     /// Returns the number of groups that have files on this node. This includes cells that the node
     /// has left, whose last snapshot remains.
     #[must_use]

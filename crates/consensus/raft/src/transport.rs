@@ -54,8 +54,9 @@ pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = transfer_time(STREAM_WINDOW_
 /// with a 250 ms round-trip time.
 const STREAM_WINDOW_BYTES: u32 = APPEND_BYTES_IN_FLIGHT_MAX as u32;
 /// Maximum number of unacknowledged appends per session (one Raft group's replication stream to one
-/// follower). openraft queues the same number on the receiver.
-pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
+/// follower). A lone entry takes two, because its commit notice is an append too. At a round-trip time
+/// of 250 ms, this allows 500 such entries a second before one has to wait for the window.
+pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 256;
 /// Maximum bytes of unacknowledged appends per session (one Raft group's replication stream to one
 /// follower): four full batches.
 pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 4 * APPEND_BYTES_MAX;

@@ -21,7 +21,8 @@ use parking_lot::Mutex;
 use ports::{CallResult, LeaderClient, OpenedStream, ReadMode, Scope, catch_up};
 use proto_api::rpc::Rpc as _;
 use proto_api::v1::{
-    ErrorReason, GetConversationRequest, ListConversationsRequest, Refusal, SearchArchiveRequest,
+    AgentServiceSendIndicatorRequest, ErrorReason, GetConversationRequest, HeartbeatRequest,
+    ListConversationsRequest, Refusal, SearchArchiveRequest, SendIndicatorRequest,
     SupervisorServiceGetTranscriptRequest,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
@@ -46,6 +47,9 @@ const REPLICA_METHODS: [&str; 4] = [
     SearchArchiveRequest::PATH,
     SupervisorServiceGetTranscriptRequest::PATH,
 ];
+/// The engine's writes that change only the leader's memory.
+const UNLOGGED_METHODS: [&str; 3] =
+    [HeartbeatRequest::PATH, AgentServiceSendIndicatorRequest::PATH, SendIndicatorRequest::PATH];
 /// The cause of the calls that have no scope.
 const UNSCOPED: &str = "other";
 
@@ -318,7 +322,7 @@ impl ScopedClient {
     }
 
     async fn send_write(&self, cause: &str, call: ForwardCall) -> CallResult {
-        if !call.is_for_service() {
+        if !call.is_for_service() && !UNLOGGED_METHODS.contains(&&*call.method) {
             self.writes.with_label_values(&[cause]).inc();
         }
         self.leaders.call(call).await

@@ -233,6 +233,25 @@ async fn deposed_leader_neither_writes_nor_answers_with_what_it_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_of_500_writes_a_second_commits_in_one_round_trip() {
+    let env = memory::env(926);
+    let (dev, _, _) = distant_sites(&env).await;
+    // Shanghai is 220 ms from both other sites.
+    let store = dev.nodes()[0].store();
+    let cell = store.led_groups().into_iter().map(|led| led.0).max().unwrap();
+    let write = async |number: u64| {
+        sleep(Duration::from_millis(2 * number)).await;
+        let started = Instant::now();
+        store.commit(cell, creation(&number.to_string())).await.unwrap();
+        started.elapsed()
+    };
+    let waits = futures::future::join_all((0..300).map(write)).await;
+    let longest = waits.into_iter().max().unwrap();
+    assert!(longest < Duration::from_millis(240), "{longest:?}");
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_transactions_share_the_next_entry_and_fail_alone() {
     let env = memory::env(925);
     let dev = formed(&env, false).await;

@@ -716,7 +716,9 @@ impl Process {
         loop {
             *self.state.ready.lock() = *ready.borrow_and_update();
             observer.poll(&inspector).await;
-            sleep(self.poll_interval).await;
+            tokio::time::timeout(self.poll_interval, observer.follow_entries(&inspector))
+                .await
+                .ok();
         }
     }
 }

@@ -166,8 +166,8 @@ async fn write<B: tokio::io::AsyncWrite>(
         if chunk.is_empty() {
             break;
         }
-        if to.write_all(&chunk).await.is_err() || (receiver.is_empty() && to.flush().await.is_err())
-        {
+        // The next chunk may not be due for a whole delay, so this one must not wait in a buffer.
+        if to.write_all(&chunk).await.is_err() || to.flush().await.is_err() {
             return;
         }
     }
@@ -207,5 +207,20 @@ mod tests {
     fn delay_is_half_of_the_round_trip_in_both_directions() {
         assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
         assert_eq!(one_way("fra", "fra"), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn later_bytes_do_not_hold_back_earlier_ones_in_a_buffer() {
+        let delay = Duration::from_millis(100);
+        let (far, mut reader) = duplex(CHUNK_BYTES);
+        let (mut near, inside) = duplex(CHUNK_BYTES);
+        let buffered = tokio::io::BufWriter::new(far);
+        copy_delayed(&memory::env(1).edge, split(inside).0, split(buffered).1, delay);
+        let start = Instant::now();
+        near.write_all(b"a").await.unwrap();
+        tokio::time::sleep(delay / 2).await;
+        near.write_all(b"b").await.unwrap();
+        reader.read_u8().await.unwrap();
+        assert_eq!(start.elapsed(), delay);
     }
 }

@@ -3,9 +3,11 @@
 //! Mail is taken in and sent in the background, so what is missing is checked again until none of it
 //! has turned up for a while.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use client::Client;
+use futures::{StreamExt as _, stream};
 use testkit::cluster::LocalCluster;
 use tickets::v1::{GetTicketRequest, ListTicketsRequest, TicketFilter};
 use tokio::time::{Instant, sleep};
@@ -15,6 +17,8 @@ use crate::setup;
 
 /// The pause before each mail's two calls, which keeps them below the default `rate_limit.per_user`.
 const PAUSE: Duration = Duration::from_millis(12);
+/// The mails that are read at the same time. Each read takes several round trips between sites.
+const READS_MAX: usize = 64;
 /// How long the audit waits without progress. A reply leaves ten seconds after it was written.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -44,9 +48,14 @@ pub async fn run(cluster: &LocalCluster, mailbox: &Mailbox) -> anyhow::Result<Au
     let mut progressed = Instant::now();
     while !unsettled.is_empty() && progressed.elapsed() < PATIENCE {
         sleep(Duration::from_secs(1)).await;
-        for (mail, _) in std::mem::take(&mut unsettled) {
+        let paced = stream::iter(std::mem::take(&mut unsettled)).then(async |(mail, _)| {
             sleep(PAUSE).await;
-            let timeline = timeline(&client, mail).await?;
+            mail
+        });
+        let reads = paced.map(async |mail| (mail, timeline(&client, mail).await));
+        let mut reads = pin!(reads.buffered(READS_MAX));
+        while let Some((mail, timeline)) = reads.next().await {
+            let timeline = timeline?;
             let log = mailbox.log.lock();
             match missing(mail, &timeline, &log) {
                 Some(what) => unsettled.push((mail, what)),

@@ -490,6 +490,11 @@ impl GroupChecker {
         self.watermarks.record_power_loss(node);
     }
 
+    /// Records that `node` is no longer a member of a cell.
+    pub fn record_departure(&mut self, node: usize, group: u32) {
+        self.watermarks.record_departure(node, group);
+    }
+
     /// Returns the index in each running cell that any read starting now must reflect.
     pub fn applied_indexes(&self) -> AppliedIndexes {
         let cells = self.cells();

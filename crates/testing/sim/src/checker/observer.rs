@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use futures::StreamExt as _;
+use futures::stream::{self, SelectAll};
 use ports::GroupStatus;
 use server::{NodeInspector, ReplicaObservation};
 use types::ids::CellId;
@@ -122,7 +124,9 @@ impl NodeObserver {
         self.polls += 1;
         let log = self.checker.replicas(|registry| registry.check_log_health(self.node));
         self.check(log);
-        for observed in inspector.observe() {
+        let replicas = inspector.observe();
+        self.forget_former_replicas(&replicas);
+        for observed in replicas {
             let (group, progress) =
                 (observed.group, ReplicaProgress::new(&observed, inspector.node_id()));
             if self.has_changed(group, progress)
@@ -139,6 +143,36 @@ impl NodeObserver {
             self.disconnects(inspector, group);
             self.check_full_state(inspector, group, progress.applied);
         }
+    }
+
+    /// Reports the cells' entries as they are applied, until the future is dropped. A purge can delete
+    /// an entry on every node between two polls.
+    pub async fn follow_entries(&mut self, inspector: &NodeInspector) {
+        let mut applied = SelectAll::new();
+        for &group in self.last_progress.keys() {
+            if let Some(indexes) = inspector.applied(CellId(group)) {
+                applied.push(Box::pin(stream::unfold(indexes, move |mut indexes| async move {
+                    indexes.changed().await.ok()?;
+                    let index = *indexes.borrow_and_update();
+                    Some(((group, index), indexes))
+                })));
+            }
+        }
+        while let Some((group, index)) = applied.next().await {
+            self.report_entries(inspector, group, index).await;
+        }
+        std::future::pending().await
+    }
+
+    /// A node that has left a cell deletes its replica, and starts with an empty log if it returns.
+    fn forget_former_replicas(&mut self, replicas: &[ReplicaObservation]) {
+        self.last_progress.retain(|&group, _| {
+            let is_hosted = replicas.iter().any(|replica| replica.group == group);
+            if !is_hosted {
+                self.checker.groups(|groups| groups.record_departure(self.node, group));
+            }
+            is_hosted
+        });
     }
 
     fn check(&self, found: CheckResult) {

@@ -37,6 +37,11 @@ impl AppliedWatermarks {
     pub fn record_power_loss(&mut self, node: usize) {
         self.highest.retain(|(of, _), _| *of != node);
     }
+
+    /// Resets the expectation for a replica that `node` has given up.
+    pub fn record_departure(&mut self, node: usize, group: u32) {
+        self.highest.remove(&(node, group));
+    }
 }
 
 #[cfg(test)]

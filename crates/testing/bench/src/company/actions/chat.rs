@@ -22,9 +22,6 @@ use crate::soak::routing_config;
 const MESSAGES: u64 = 20;
 /// The time between two of them.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The pause before a measurement in an open chat. After longer ones, a routing deadline would add
-/// a log entry to the last measurement.
-const SETTLE_BRIEFLY: Duration = Duration::from_secs(2);
 /// The responses of the agent's session that can wait to be read.
 const RESPONSES_MAX: usize = 1_024;
 
@@ -153,12 +150,12 @@ impl Bench {
         let known = parties.offer("lee").await?;
         // The last step creates the profile. In a browser, it follows the opening of the thread.
         let (panels, accepting) = script.accept_offer.split_last().context("no step accepts")?;
-        let known = page.perform(accepting, known).await;
-        sleep(SETTLE_BRIEFLY).await;
-        let opening = timed(page.perform(&script.open_chat, known));
-        let known = self.measure("open_new_chat", SETTLE, async { Ok(opening.await) }).await?;
-        let known = page.perform(std::slice::from_ref(panels), known).await;
-        sleep(SETTLE_BRIEFLY).await;
+        let opening = async {
+            let known = page.perform(accepting, known).await;
+            let (waited, known) = timed(page.perform(&script.open_chat, known)).await;
+            Ok((waited, page.perform(std::slice::from_ref(panels), known).await))
+        };
+        let known = self.measure("open_new_chat", SETTLE, opening).await?;
         let switching = page.perform(&script.open_chat, known);
         self.measure("switch_chat", SETTLE, async { Ok(timed(switching).await) }).await.map(drop)
     }

@@ -85,7 +85,7 @@ fn detects_leader_with_incomplete_log() {
 }
 
 #[test]
-fn detects_lost_entries_except_after_power_cut() {
+fn detects_lost_entries_except_after_power_cut_or_departure() {
     let mut groups = GroupChecker::default();
     assert_eq!(groups.check_durability(0, 1, 7, 9), Ok(()));
     assert_eq!(groups.check_durability(0, 2, 0, 3), Ok(()), "another group");
@@ -94,6 +94,10 @@ fn detects_lost_entries_except_after_power_cut() {
     assert_eq!(found.rule, "applied entries survive a restart");
     groups.record_power_loss(0);
     assert_eq!(groups.check_durability(0, 1, 2, 6), Ok(()));
+    groups.record_departure(0, 2);
+    assert!(groups.check_durability(0, 1, 0, 0).is_err(), "it has left another cell");
+    groups.record_departure(0, 1);
+    assert_eq!(groups.check_durability(0, 1, 0, 0), Ok(()));
 }
 
 #[test]
