@@ -87,14 +87,7 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
         }
         request.page_token = page.next_page_token;
     }
-    for ListedFile { id, name, path } in other_files {
-        let Some(bytes) = fetch(&target, &path).await? else {
-            eprintln!("warning: the file {name} no longer exists");
-            continue;
-        };
-        write(&dir.join("files").join(file_name(&format!("{id:.12}-{name}"))), bytes)?;
-        files += 1;
-    }
+    files += save_files(&target, other_files, &dir.join("files")).await?;
     fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
     match args.conn.output {
         OutputFormat::Json => outln!("{}", json!({"conversations": conversations, "files": files})),
@@ -129,6 +122,20 @@ fn listed_files(records_json: &str) -> Result<Vec<ListedFile>, CliError> {
     };
     let files = records["attachment"].as_array().into_iter().flatten();
     files.map(|file| parse(file).ok_or_else(invalid)).collect()
+}
+
+/// Downloads files into `dir`, and returns how many of them still existed.
+async fn save_files(target: &Target, files: Vec<ListedFile>, dir: &Path) -> Result<u64, CliError> {
+    let mut saved = 0;
+    for ListedFile { id, name, path } in files {
+        let Some(bytes) = fetch(target, &path).await? else {
+            eprintln!("warning: the file {name} no longer exists");
+            continue;
+        };
+        write(&dir.join(file_name(&format!("{id:.12}-{name}"))), bytes)?;
+        saved += 1;
+    }
+    Ok(saved)
 }
 
 /// Makes text from the server safe as one path component, and keeps its extension.
