@@ -153,7 +153,8 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
     until: Instant,
 ) {
     let mut leadership = group.leadership();
-    let is_single_node = state.nodes.len() == 1;
+    // A new cluster has a leader before its first node is recorded.
+    let is_single_node = state.nodes.len() <= 1;
     if is_single_node || !leadership.borrow().is_self {
         return;
     }
