@@ -145,8 +145,8 @@ impl NodeObserver {
         }
     }
 
-    /// Reports the cells' entries as they are applied, until the future is dropped. A purge can delete
-    /// an entry on every node between two polls.
+    /// Reports the entries of the cells that this node leads as they are applied, until the future is
+    /// dropped. A purge can delete an entry on every node between two polls.
     pub async fn follow_entries(&mut self, inspector: &NodeInspector) {
         let mut applied = SelectAll::new();
         for &group in self.last_progress.keys() {
@@ -159,7 +159,10 @@ impl NodeObserver {
             }
         }
         while let Some((group, index)) = applied.next().await {
-            self.report_entries(inspector, group, index).await;
+            // A follower that installs a snapshot briefly keeps the entries that it replaces.
+            if inspector.leadership(group).is_some_and(|leadership| leadership.is_self) {
+                self.report_entries(inspector, group, index).await;
+            }
         }
         std::future::pending().await
     }
