@@ -113,6 +113,7 @@ impl Scope {
     pub async fn read_replicas<F: Future>(&self, work: F) -> Option<F::Output> {
         let mut scope =
             Self::new(self.cause, ReadMode::Replica, self.session.clone(), self.seen.clone());
+        // A part of a request needs no barriers beyond those of the request.
         if self.mode == ReadMode::Replica {
             scope.sources = self.sources.clone();
         }
@@ -134,7 +135,7 @@ impl Scope {
         }
     }
 
-    /// Ends [`Self::read_replicas`]. This never returns.
+    /// Ends [`Self::read_replicas`] or [`Self::read_after_barriers`]. This never returns.
     pub async fn refuse_write<T>(&self) -> T {
         self.wants_to_write.notify_one();
         std::future::pending().await

@@ -144,8 +144,8 @@ impl Store {
         }
     }
 
-    /// Runs a part of a read-only RPC. If the part is about to write, it ends with `None`, and the
-    /// rest of the RPC continues to read this node's replicas.
+    /// Runs a part of a read-only RPC on this node's replicas. If the part is about to write, it ends
+    /// with `None`, and the rest of the RPC continues. Outside a request, the part runs unrestricted.
     pub async fn unless_writing<F: Future>(&self, part: F) -> Option<F::Output> {
         match Scope::current() {
             Some(scope) => scope.read_replicas(part).await,
