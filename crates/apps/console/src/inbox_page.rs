@@ -169,8 +169,8 @@ async fn conversation_parts(
         language: request.language.clone(),
         ..GetAssistOptionsRequest::default()
     };
-    // A contact can create or renew the profile. The thread must not wait for that write, so it then
-    // lacks this part.
+    // `GetCustomer` may create or renew the profile. The thread must not wait for that write, so the
+    // customer is then left out, and the page calls `GetCustomer` itself.
     let customer = GetCustomerRequest { conversation_id: id(), ..GetCustomerRequest::default() };
     let (customer, tickets, assist, visitor, annotations, translations) = tokio::join!(
         reader.console.context.store.unless_writing(reader.optional(customer)),

@@ -3,8 +3,8 @@
 //! During an upgrade, one address can lead a browser to an old node for a page, and to a new node for
 //! the page's scripts.
 //!
-//! Invariant: anyone can ask for an asset, so the requests for versions that no node runs cause at
-//! most one round of calls in [`VERSIONS_KEPT`].
+//! Invariant: requests for unknown versions cause at most one call to each node per [`VERSIONS_KEPT`].
+//! This bound is needed because assets are served without authentication.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

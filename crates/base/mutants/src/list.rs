@@ -317,7 +317,7 @@ mutants! {
     /// conversations in other cells.
     RegionWithoutItsBusy = "region-without-its-busy"
         breaks "a handover lists every customer with an open conversation";
-    /// Two agents of other cells are requested for one conversation at the same time.
+    /// A conversation requests a second agent of a cell while its first request to that cell is pending.
     ClaimedTwice = "claimed-twice"
         breaks "a conversation has at most one remote agent request";
     /// A transaction may give a record a unique index key that another record already has.
