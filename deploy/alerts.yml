@@ -27,10 +27,10 @@ groups:
           summary: "Raft group {{ $labels.group }} has lost its quorum and cannot commit writes"
           runbook: "runbook.md#quorum-lost"
 
-      # Fires when 2 of 3 or 3 of 5 voters are reachable and keep up.
+      # Fires when 2 of 3 or 3 of 5 voters are reachable and keep up. One or two sites have a single voter.
       - alert: QuorumAtRisk
         expr: |
-          antiphon_raft_voters_reachable - 1 <= antiphon_raft_voters / 2
+          antiphon_raft_voters_reachable - 1 <= (antiphon_raft_voters > 1) / 2
           and on (group, instance) antiphon_raft_has_quorum == 1
         for: 30s
         labels:
@@ -182,6 +182,15 @@ groups:
         annotations:
           summary: "Follower {{ $labels.peer }} is {{ $value }} entries behind in Raft group {{ $labels.group }}"
           runbook: "runbook.md#follower-lagging"
+
+      - alert: CopyBehind
+        expr: max by (site) (antiphon_copy_behind) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The copy at site {{ $labels.site }} is unreachable or behind, so new data is at one site only"
+          runbook: "runbook.md#copy-behind"
 
       - alert: TransferFailing
         expr: sum by (group) (increase(antiphon_raft_transfer_failures_total[10m])) > 3

@@ -126,6 +126,27 @@ tests:
               summary: "Raft group main has lost its quorum and cannot commit writes"
               runbook: "runbook.md#quorum-lost"
 
+  - name: two sites have one voter, and report their copy instead
+    interval: 1m
+    input_series:
+      - series: 'antiphon_raft_has_quorum{group="c1", instance="fra"}'
+        values: "1x10"
+      - series: 'antiphon_raft_voters{group="c1", instance="fra"}'
+        values: "1x10"
+      - series: 'antiphon_raft_voters_reachable{group="c1", instance="fra"}'
+        values: "1x10"
+      - series: 'antiphon_copy_behind{group="c1", site="sha", instance="fra"}'
+        values: "0 1x9"
+    alert_rule_test:
+      - { alertname: QuorumAtRisk, eval_time: 7m, exp_alerts: [] }
+      - alertname: CopyBehind
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: ticket, site: sha }
+            exp_annotations:
+              summary: "The copy at site sha is unreachable or behind, so new data is at one site only"
+              runbook: "runbook.md#copy-behind"
+
   - name: an isolated former leader does not mask the new leader
     interval: 15s
     input_series:

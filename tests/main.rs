@@ -10,6 +10,7 @@ mod backup;
 mod drain;
 mod frozen;
 mod golden;
+mod growth;
 mod login;
 mod metrics;
 mod offers;

@@ -124,6 +124,8 @@ fn env(handle: Handle, seed: u64) -> Env {
         disk: Arc::new(MemoryDisk::default()),
         indexes: Arc::new(MemoryIndexes),
         usage: Arc::new(ProcessUsage::current()),
+        memory: platform::MemoryBudget::default(),
+        proxy: Arc::default(),
         tracer: Tracer::default(),
         timer_clock: TimerClock::default(),
     }

@@ -19,6 +19,7 @@ x-node: &node
   secrets: [bootstrap]
 
 x-environment: &environment
+  ANTIPHON_CLUSTER_ADDRESS: http://127.0.0.1:7400
   ANTIPHON_CLUSTER_BOOTSTRAP_FILE: /run/secrets/bootstrap
   ANTIPHON_CLUSTER_JOIN: fra:7401,sha:7401,iad:7401
   ANTIPHON_CLUSTER_PROFILE: lan
@@ -32,7 +33,6 @@ services:
       ANTIPHON_SITE_NAME: fra
       ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7400
       ANTIPHON_LISTEN_ADVERTISE_PEER: fra:7401
-      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7400
     ports: ["127.0.0.1:7400:7400"]
     volumes: ["fra:/var/lib/antiphon", "backups:/var/backups/antiphon"]
 
@@ -43,7 +43,6 @@ services:
       ANTIPHON_SITE_NAME: sha
       ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7410
       ANTIPHON_LISTEN_ADVERTISE_PEER: sha:7401
-      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7410
     ports: ["127.0.0.1:7410:7400"]
     volumes: ["sha:/var/lib/antiphon", "backups:/var/backups/antiphon"]
 
@@ -54,7 +53,6 @@ services:
       ANTIPHON_SITE_NAME: iad
       ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7420
       ANTIPHON_LISTEN_ADVERTISE_PEER: iad:7401
-      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7420
     ports: ["127.0.0.1:7420:7400"]
     volumes: ["iad:/var/lib/antiphon", "backups:/var/backups/antiphon"]
 

@@ -12,11 +12,11 @@ test("the console runs no injected script and cannot be framed", async ({ browse
   await expect(
     page.evaluate(
       () =>
-        fetch("http://127.0.0.1:9/").catch(() => {}) &&
+        Object.assign(new Image(), { src: "http://127.0.0.1:9/" }) &&
         new Promise((resolve) => {
           document.addEventListener(
             "securitypolicyviolation",
-            (event) => event.effectiveDirective === "connect-src" && resolve(event.blockedURI),
+            (event) => event.effectiveDirective === "img-src" && resolve(event.blockedURI),
           );
         }),
     ),

@@ -62,6 +62,24 @@ test("an admin drains and resumes a site and a node", async ({ page, ownCluster:
   await expect(summary(page)).toContainText("Everything is fine");
 });
 
+test("an admin retires a site, and the second of the other two holds a copy", async ({ page, ownCluster: { url } }) => {
+  await signIn(page, url, "admin", "/cluster");
+  await page.getByRole("button", { name: "Actions for Virginia" }).click();
+  await page.getByRole("menuitem", { name: "Retire Virginia" }).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog).toContainText("Two sites remain. If Shanghai fails");
+  await expect(dialog.getByRole("button", { name: "Retire Virginia" })).toBeDisabled();
+  await dialog.getByRole("textbox").fill("Virginia");
+  await expectAccessible(page, "cluster-retire");
+  await dialog.getByRole("button", { name: "Retire Virginia" }).click();
+  await expect(summary(page)).toContainText("Frankfurt holds a copy", { timeout: 60_000 });
+  await expect(region(page, "Virginia")).toHaveCount(0);
+  await expect(region(page, "Raft groups")).not.toContainText(/Virginia|iad/i);
+  await expect(failure(page, "Frankfurt")).toContainText("Keeps serving");
+  await expect(failure(page, "Shanghai")).toContainText("Stops");
+  await expectAccessible(page, "cluster-two-sites");
+});
+
 test("a replica that is being copied shows its progress, and is not relied on", async ({ page, cluster }) => {
   const json = await cluster.api("ClusterService/GetStatus");
   const group = json.groups[1];
@@ -88,6 +106,29 @@ test("an admin changes the timing profile", async ({ page, ownCluster: { url, ap
   await dialog.getByRole("button", { name: "Change timing profile" }).click();
   await expect(region(page, "Details")).toContainText("regional");
   expect((await api("ClusterService/GetStatus")).profile).toBe("regional");
+});
+
+test("an admin changes the addresses, and removes a former one", async ({ page, ownCluster: { url, api } }) => {
+  await signIn(page, url, "admin", "/cluster");
+  const card = region(page, "Addresses");
+  const dialog = page.getByRole("dialog");
+  async function save(button, address) {
+    await card.getByRole("button", { name: button }).click();
+    await dialog.getByLabel("Address").fill(address);
+    await dialog.getByRole("button", { name: "Save address" }).click();
+  }
+  await expect(card).toContainText("Not set");
+  await save("Change the public address", "suport.example.com");
+  await save("Change the public address", "support.example.com");
+  await save("Change the address of Shanghai", "sha.example.com");
+  await expect(card.getByRole("listitem").filter({ hasText: "Shanghai" })).toContainText("https://sha.example.com");
+  await expect(card.getByRole("listitem").filter({ hasText: "Former" })).toContainText("https://suport.example.com");
+  await expectAccessible(page, "cluster addresses");
+
+  await card.getByRole("button", { name: "Remove https://suport.example.com" }).click();
+  await dialog.getByRole("button", { name: "Remove address" }).click();
+  await expect(card).not.toContainText("Former");
+  expect((await api("ConsoleService/GetConsoleInfo")).publicUrl).toBe("https://support.example.com");
 });
 
 test("a drill of the site that serves the page is followed to its end, and failed back", async ({

@@ -400,9 +400,8 @@ test("an admin customizes a widget and the desk's lists", async ({ page, cluster
   const { account } = team;
   const stored = () => cluster.api("WidgetService/GetWidgetSettings", { account });
   await signIn(page, cluster.url, "admin", `/settings/channels/${account}`);
-  await expect(page.getByRole("code")).toHaveText(
-    `<script src="${cluster.url}/widget.js" data-account="${account}" async></script>`,
-  );
+  const { html } = await cluster.api("ConsoleService/GetEmbedCode", { account });
+  await expect(page.getByRole("group", { name: "Embed code" }).getByRole("code")).toHaveText(html);
   await input(page, "Your site's address").fill("https://shop.example\n");
   await input(page, "Color").fill("#0e7490");
   await input(page, "Choose an image").setInputFiles({

@@ -106,7 +106,7 @@ test("the inbox loads in a few round trips", async ({ page, cluster }) => {
   // The page must not give up on the requests that this test holds back.
   await page.addInitScript(() => {
     const { setTimeout } = window;
-    window.setTimeout = (call, ms) => setTimeout(call, ms >= 3_000 ? ms * 100 : ms);
+    window.setTimeout = (call, ms) => setTimeout(call, ms >= 1_000 ? ms * 100 : ms);
   });
   const load = () => page.goto(`${cluster.urls.fra}/inbox/unassigned`, { waitUntil: "commit" });
 

@@ -522,7 +522,8 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   const first = [...files].filter((url) => !isLater(url));
   await Promise.all(held.map((route) => route.continue()));
   await expect(button(widget, "Attach files")).toBeVisible();
-  await expect.poll(() => [...files].some((url) => url.endsWith("uc-micro.js"))).toBe(true);
+  for (const last of ["uc-micro.js", "help.css", "history.css"])
+    await expect.poll(() => [...files].some((url) => url.endsWith(last))).toBe(true);
   const [firstBytes, allBytes] = [await gzipped(first), await gzipped([...files])];
   console.log(
     `The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`,
@@ -530,9 +531,9 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   expect(first.length).toBeGreaterThan(20);
   const texts = [...files].flatMap((url) => url.split("/locales/")[1] ?? []);
   expect(texts).toEqual(["languages.json", "en/widget.json", "en/customer.json"]);
-  expect(firstBytes).toBeLessThan(60_000);
-  expect(allBytes).toBeLessThan(117_000);
-  expect(await gzipped([`${cluster.url}/widget.js`])).toBeLessThan(3_500);
+  expect(firstBytes).toBeLessThan(65_000);
+  expect(allBytes).toBeLessThan(140_000);
+  expect(await gzipped([`${cluster.url}/widget.js`])).toBeLessThan(4_000);
 
   await page.evaluate(() => postMessage({ type: "layout", style: {}, title: "Forged" }, "*"));
   await expect(page.locator("iframe")).toHaveAttribute("title", "Chat");

@@ -1,6 +1,6 @@
 # Starts a cluster of three `antiphon` processes with `deploy/routing.toml`, for tests that kill a site. Source this
 # file after setting `antiphon` and `port`. It uses the ports from `port` to `port + 8`, and cleans up on exit.
-# To use another routing configuration, also set `routing`.
+# To use another routing configuration, also set `routing`. The array `node_flags` adds flags to every node.
 #
 # It sets the arrays `sites` (fra, sha, iad), `urls` and `pids`, which have the same order, and `admin_token`. `work` is
 # a temporary directory with SITE.toml, SITE.log and the data directory SITE of each node.
@@ -29,7 +29,7 @@ await_cluster() {
 start_node() {
     local site=${sites[$1]} api=$((port + 3 * $1)) command token
     local flags=(--config "$work/$site.toml" --data "$work/$site" --site "$site" --api "127.0.0.1:$api"
-        --peer "127.0.0.1:$((api + 1))" --set "listen.admin=127.0.0.1:$((api + 2))")
+        --peer "127.0.0.1:$((api + 1))" --set "listen.admin=127.0.0.1:$((api + 2))" "${node_flags[@]}")
     if (($1 == 0)); then
         "$antiphon" init --name acme --routing "$routing" "${flags[@]}" \
             >"$work/init.log" 2>&1 || { cat "$work/init.log" >&2 && exit 1; }

@@ -5,5 +5,5 @@ fn main() -> proto_build::Result<()> {
     if !cfg!(debug_assertions) {
         println!("cargo::rerun-if-changed=ui");
     }
-    proto_build::public_package("antiphon.console.v1", &["antiphon.console.store.v1"]).map(drop)
+    proto_build::public_package("antiphon.console.v1", &[]).map(drop)
 }

@@ -16,6 +16,8 @@ site: ""
 replicas: 1
 
 cluster:
+  # The public address that all sites share, such as https://support.example.com. The Ingress also serves it.
+  address: ""
   # The cluster's display name.
   name: default
   # The timing profile: dedicated, lan, regional or global. Update it after `antiphon cluster profile set`.
@@ -45,7 +47,7 @@ peer:
 api:
   # The host:port at which clients reach this site. Defaults to the client Service.
   advertise: ""
-  # The origin at which browsers reach this site. Defaults to the Ingress, or else to `advertise`.
+  # The site's own address, to which pages fail over. Defaults to the Ingress, or else to `advertise`.
   publicUrl: ""
   tls:
     # cluster: a certificate from the cluster's CA. files: the certificate in `secretName`.
@@ -71,6 +73,10 @@ ingress:
 #   proxy:
 #     trusted: [10.0.0.0/8]
 config: {}
+
+outboundProxy:
+  # An existing Secret with the keys HTTPS_PROXY, HTTP_PROXY and NO_PROXY, or some of them.
+  secretName: ""
 
 # The data volume of each node. Kubernetes does not allow changing these values in an upgrade.
 persistence:
@@ -111,6 +117,7 @@ serviceMonitor:
   interval: 15s
   labels: {}
 
+# A memory limit must be at least 768Mi for three cells. Below 4Gi, the caches shrink with it.
 resources:
   requests:
     cpu: "1"

@@ -27,6 +27,8 @@ export class AntiphonError extends Error {
   readonly customerText: string;
   /** The request ID of a write. Repeat the call with this ID, and it takes effect at most once. */
   readonly requestId: string | undefined;
+  /** The ID under which the node has logged the call. Empty if no node answered. */
+  readonly callId: string;
 
   /** @internal */
   constructor(method: string, error: ApiError, requestId?: string) {
@@ -39,5 +41,6 @@ export class AntiphonError extends Error {
     this.retryAfterMs = error.retryAfterMs;
     this.customerText = error.customerText;
     this.requestId = requestId;
+    this.callId = error.callId;
   }
 }

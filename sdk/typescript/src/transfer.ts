@@ -1,6 +1,6 @@
 // One attempt to upload or download a file. A file's ID is the hash of its content, so a repeated upload is harmless.
 
-import { ApiError } from "./transport.js";
+import { failure } from "./transport.js";
 
 /** A node allows two minutes for a file, after waiting up to ten seconds for its turn. */
 const TRANSFER_MS = 130_000;
@@ -17,8 +17,7 @@ export async function transfer(url: string, content: Blob | undefined, signal?: 
     const stopped = signal ? AbortSignal.any([signal, timeout.signal]) : timeout.signal;
     const response = await fetch(url, { method: content ? "PUT" : "GET", body: content, signal: stopped });
     if (response.ok) return await response.blob();
-    const body = await response.json();
-    throw body.code ? new ApiError(body) : new Error(`HTTP ${response.status}`);
+    throw await failure(response);
   } finally {
     clearTimeout(timer);
   }

@@ -21,7 +21,7 @@ export const run = (...flags) => promisify(execFile)(BINARY, flags);
 let nextPort = randomInt(12_000, 31_000);
 
 /** Returns an unused address. Its port is below the ephemeral range, so an outgoing connection cannot take it. */
-async function freeAddress() {
+export async function freeAddress() {
   for (;;) {
     const port = nextPort++;
     const server = createServer().listen(port, "127.0.0.1");

@@ -59,6 +59,17 @@ export async function publishHostPage(
   return origin + path;
 }
 
+/** Like `publishHostPage`, with the embed code and the policy that the cluster recommends. */
+export async function publishEmbedCode(cluster, account) {
+  const address = await publishHostPage(cluster, account);
+  const { html, contentSecurityPolicy } = await cluster.api("ConsoleService/GetEmbedCode", { account });
+  pages.set(new URL(address).pathname, {
+    policy: `default-src 'none'; img-src 'self'; ${contentSecurityPolicy}; require-trusted-types-for 'script'`,
+    body: `<!doctype html><html lang="en"><title>Example shop</title><main><h1>Example shop</h1></main>${html}</html>`,
+  });
+  return address;
+}
+
 /** Returns the widget's frame on a page. */
 export const widgetOf = (page) => page.frameLocator("iframe");
 

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { PresenceReporter } from "../../../crates/apps/console/ui/app/presence.js";
 import { Refresher } from "../../../crates/apps/console/ui/app/refresher.js";
 import { ApiError } from "../../../crates/apps/console/ui/lib/connect.js";
-import { Connection } from "../../../crates/apps/console/ui/lib/connection.js";
+import { Connection, sleep } from "../../../crates/apps/console/ui/lib/connection.js";
 
 const STEP_MS = 100;
 const settle = () => new Promise((resolve) => setImmediate(resolve));
@@ -111,7 +111,11 @@ test("heartbeats replace the probes, and a stream follows them to their node", a
   context.mock.method(globalThis, "fetch", async (url, { signal }) => {
     requests.push(url.replace(/\/antiphon.*\//, " "));
     if (!url.endsWith("WatchInbox")) return Response.json({ endpoints: [], wallMs: Date.now() });
-    return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+    function start(stream) {
+      stream.enqueue(Uint8Array.of(0, 0, 0, 0, 2, ...Buffer.from("{}")));
+      signal.addEventListener("abort", () => stream.error(signal.reason));
+    }
+    return new Response(new ReadableStream({ start }));
   });
   const ended = new AbortController();
   context.after(() => ended.abort());
@@ -134,4 +138,59 @@ test("heartbeats replace the probes, and a stream follows them to their node", a
 
   await advance(5_000);
   assert.equal(requests.at(-1), "http://b GetConsoleInfo");
+});
+
+test("a call skips all names of a silent site at once", async (context) => {
+  const advance = pausedClock(context);
+  context.mock.method(globalThis, "fetch", async (url, { signal }) => {
+    if (url.startsWith("http://sha")) return Response.json({});
+    return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  });
+  const connection = new Connection(["http://public", "http://fra", "http://sha"]);
+  let isAnswered = false;
+  void connection.call("AuthService/GetIdentity", {}).then(() => (isAnswered = true));
+  await advance(2_000);
+  assert.deepEqual([isAnswered, connection.url.value], [true, "http://sha"]);
+});
+
+test("a page learns of a new site from the check of a slow call", async (context) => {
+  const advance = pausedClock(context);
+  const endpoints = [{ site: "sha", url: "http://sha" }];
+  context.mock.method(globalThis, "fetch", async (url) => {
+    if (!url.endsWith("GetConsoleInfo")) await sleep(2_000);
+    return Response.json({ endpoints, publicUrl: "" });
+  });
+  const connection = new Connection(["http://public", "http://fra"]);
+  connection.info.value = { endpoints: [], publicUrl: "" };
+  void connection.call("AuthService/GetIdentity", {});
+  await advance(3_000);
+  assert.deepEqual(connection.info.value.endpoints, endpoints);
+});
+
+test("a node that goes silent right after a late response is checked again", async (context) => {
+  const advance = pausedClock(context);
+  let requests = 0;
+  context.mock.method(globalThis, "fetch", async (url, { signal }) => {
+    if (url.startsWith("http://sha")) return Response.json({});
+    if (requests++ === 0) return sleep(1_200).then(() => Response.json({}));
+    return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  });
+  const connection = new Connection(["http://fra", "http://sha"]);
+  void connection.call("AuthService/GetIdentity", {}).then(() => connection.call("AuthService/GetIdentity", {}));
+  await advance(3_500);
+  assert.equal(connection.url.value, "http://sha");
+});
+
+test("a page returns to a node that was only slow", async (context) => {
+  const advance = pausedClock(context);
+  context.mock.method(globalThis, "fetch", async (url) => {
+    if (url.startsWith("http://near")) await sleep(3_000);
+    return Response.json({});
+  });
+  const connection = new Connection(["http://near", "http://far"]);
+  void connection.call("AuthService/GetIdentity", {});
+  await advance(2_000);
+  assert.equal(connection.url.value, "http://far");
+  await advance(3_000);
+  assert.equal(connection.url.value, "http://near");
 });

@@ -20,6 +20,11 @@ test("a refusal keeps its reason, and a proxy's error is a network failure", asy
   assert.equal((await call()).reason, "NETWORK");
 });
 
+test("a proxy's 413 is not a network failure", async (context) => {
+  context.mock.method(globalThis, "fetch", async () => new Response("<h1>Too large</h1>", { status: 413 }));
+  assert.equal((await call()).reason, "MESSAGE_TOO_LARGE");
+});
+
 test("a stream yields messages that arrive byte by byte, and then throws its error", async (context) => {
   const bytes = [
     ...envelope(0, { text: "你好" }),

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Runs `antiphon start --host` against Pebble, the ACME test authority of Let's Encrypt: a failed order, the first
-# certificate, the first admin, a restart and a renewal.
+# certificate, the first admin, a restart, two more sites, and a renewal after the first site is lost.
 #
 # Usage: run.sh ANTIPHON_BINARY
 #
-# Installs Pebble from Debian if it is not on the PATH. Uses the ports 32600 to 32609.
+# Installs Pebble from Debian if it is not on the PATH. Uses the ports 32600 to 32609 of 127.0.0.1 to 127.0.0.3.
 set -euo pipefail
 
 antiphon=$(realpath "${1:?usage: run.sh ANTIPHON_BINARY}")
 cd "$(dirname "$0")/../../.."
 . .ci/common.sh
-{ require pebble pebble && require openssl openssl; } >/dev/null
+{ require pebble pebble && require openssl openssl && require jq jq; } >/dev/null
 
 host=support.example.com
 port=32600 acme=32603 management=32604 dns=32605 dns_management=32606
@@ -19,9 +19,10 @@ life_s=120
 
 work=$(mktemp -d)
 node='' servers=()
+declare -A sites=()
 cleanup() {
     local code=$? pid
-    for pid in $node "${servers[@]}"; do
+    for pid in $node "${sites[@]}" "${servers[@]}"; do
         { kill -KILL "$pid" && wait "$pid"; } 2>/dev/null || true
     done
     ((code == 0)) || tail -n 40 "$work"/*.log >&2
@@ -55,13 +56,54 @@ request() {
         "${@:2}" "https://$host$1"
 }
 
+# Usage: serial [ADDRESS [HOST]]
+# Prints the serial number of the certificate that a node serves for a host, if Pebble has issued it.
 serial() {
-    openssl s_client -connect "127.0.0.1:$port" -servername "$host" </dev/null 2>/dev/null | openssl x509 -noout -serial
+    openssl s_client -connect "${1:-127.0.0.1}:$port" -servername "${2:-$host}" -verify_hostname "${2:-$host}" \
+        -CAfile root.pem -verify_return_error </dev/null 2>/dev/null | openssl x509 -noout -serial
 }
 
+# Usage: is_renewed ADDRESS
 is_renewed() {
     local current
-    current=$(serial) && [ "$current" != "$first_serial" ]
+    current=$(serial "$1") && [ "$current" != "$first_serial" ]
+}
+
+# Usage: admin ADDRESS COMMAND...
+admin() {
+    "$antiphon" "${@:2}" --addr "https://$1:$port" --ca-file data/ca.pem --token "$admin_token"
+}
+
+status_has() {
+    { admin 127.0.0.1 status || true; } 2>&1 | grep -F "$1"
+}
+
+survives_a_site() {
+    { admin 127.0.0.1 status --output json || true; } | jq --exit-status 'all(.groups[]; .toleratedSiteFailures > 0)'
+}
+
+# Usage: run_site SITE ADDRESS
+run_site() {
+    "$antiphon" serve --data "$1" --site "$1" --api "$2:$port" --peer "$2:$((port + 1))" --set listen.admin= \
+        --set "cluster.join=127.0.0.1:$((port + 1))" --set "listen.advertise_api=$1.example.com:443" \
+        --set tls.api=acme "${authority[@]}" >>"$1.log" 2>&1 &
+    sites[$1]=$!
+}
+
+# Usage: add_site SITE ADDRESS
+add_site() {
+    admin 127.0.0.1 site set "$1" --host "$1.example.com" >/dev/null 2>&1
+    ANTIPHON_CLUSTER_JOIN_TOKEN=$(admin 127.0.0.1 token join --site "$1" 2>/dev/null) run_site "$1" "$2"
+}
+
+kill_site() {
+    { kill -KILL "${sites[$1]}" && wait "${sites[$1]}"; } 2>/dev/null || true
+}
+
+# Usage: add_record HOST ADDRESS
+add_record() {
+    curl --silent --fail --noproxy '*' --data "{\"host\": \"$1\", \"addresses\": [\"$2\"]}" \
+        "http://127.0.0.1:$dns_management/add-a"
 }
 
 set_dns() {
@@ -82,12 +124,13 @@ PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserv
 servers+=($!)
 wait_for Pebble curl --fail --noproxy '*' --cacert pebble.pem --output root.pem "https://127.0.0.1:$management/roots/0"
 
+authority=(--set "tls.acme_directory=https://127.0.0.1:$acme/dir" --set "tls.acme_ca_file=$work/pebble.pem")
+
 echo "a name that points elsewhere is explained, and the node still starts"
-wait_for "the DNS server" set_dns 127.0.0.2
+wait_for "the DNS server" set_dns 127.0.0.9
 start "/setup#" --host "$host" --port "$port" --set "listen.api=127.0.0.1:$port" \
-    --set "tls.acme_directory=https://127.0.0.1:$acme/dir" --set "tls.acme_ca_file=$work/pebble.pem"
-grep -qF "check that $host points to this machine" node.log
-account=$(cat data/acme-*account.json)
+    --set "listen.peer=127.0.0.1:$((port + 1))" --set "listen.advertise_peer=127.0.0.1:$((port + 1))" "${authority[@]}"
+grep -qF "check that $host points to this cluster" node.log
 
 echo "the next start gets a certificate, and prints a link that works once"
 set_dns 127.0.0.1
@@ -104,11 +147,42 @@ if create_admin stranger ants_guess 2>/dev/null; then echo "a guessed token was 
 create_admin first "$token"
 if create_admin second "$token" 2>/dev/null; then echo "the token worked twice" >&2 && exit 1; fi
 
-echo "a restart keeps the account and the certificate"
+echo "a restart keeps the certificate"
 start "Sign in at https://$host"
 [ "$(serial)" = "$first_serial" ]
 
-echo "the running node renews the certificate"
-wait_for "the renewal" is_renewed
-request /sign-in >/dev/null
-[ "$(cat data/acme-*account.json)" = "$account" ]
+echo "new sites serve the public name before DNS points to them"
+admin_token=$("$antiphon" token admin --data data 2>/dev/null)
+add_record sha.example.com 127.0.0.2
+add_record iad.example.com 127.0.0.9
+add_site sha 127.0.0.2
+add_site iad 127.0.0.3
+wait_for "the public name at sha" serial 127.0.0.2
+wait_for "the public name at iad" serial 127.0.0.3
+
+echo "a name that fails is reported, and blocks no other"
+wait_for "the problem" status_has "cannot get a certificate for iad.example.com"
+wait_for "the name of sha" serial 127.0.0.2 sha.example.com
+
+echo "a site gets a name while it runs, although another site answers the validation"
+add_record fra.example.com 127.0.0.2
+admin 127.0.0.1 site set main --host fra.example.com >/dev/null 2>&1
+wait_for "the name of the first site" serial 127.0.0.1 fra.example.com
+
+echo "the other sites renew the certificate after the first is lost"
+wait_for "three voters" survives_a_site
+add_record "$host" 127.0.0.3
+{ kill -KILL "$node" && wait "$node"; } 2>/dev/null || true
+first_serial=$(serial 127.0.0.2)
+wait_for "the renewal at sha" is_renewed 127.0.0.2
+wait_for "the renewal at iad" is_renewed 127.0.0.3
+
+echo "a restart without a quorum serves the certificate"
+kill_site sha
+kill_site iad
+run_site iad 127.0.0.3
+wait_for "the certificate" is_renewed 127.0.0.3
+
+echo "no private key is stored or logged in the clear"
+if grep -rlaF "PRIVATE KEY" iad/log iad/snapshots ./*.log; then exit 1; fi
+[ "$(grep -c 'There are now .* accounts' pebble.log)" = 1 ]

@@ -1,5 +1,5 @@
-# Defines `start_mail_servers DIRECTORY PORT` and `stop_mail_servers DIRECTORY`, which run Postfix and
-# Dovecot on loopback for the domain `x.test`. No mail can leave the machine. Both servers need root.
+# Defines `start_mail_servers DIRECTORY PORT [ADDRESS]` and `stop_mail_servers DIRECTORY`, which run Postfix and
+# Dovecot for the domain `x.test`, by default on loopback. No mail can leave the machine. Both servers need root.
 #
 #   PORT      IMAP with STARTTLS      PORT + 3  SMTP with STARTTLS
 #   PORT + 1  IMAP with TLS           PORT + 4  SMTP with TLS
@@ -10,7 +10,7 @@
 # `run_mail_servers DIRECTORY` starts stopped servers again, with their mail. They inherit the variables of libfaketime.
 
 start_mail_servers() {
-    local dir=$1 port=$2 inherited="LD_PRELOAD FAKETIME FAKETIME_DONT_FAKE_MONOTONIC"
+    local dir=$1 port=$2 address=${3:-127.0.0.1} inherited="LD_PRELOAD FAKETIME FAKETIME_DONT_FAKE_MONOTONIC"
     mkdir -p "$dir"/{postfix,queue,data,mail}
     chmod 755 "$dir"
     chown postfix "$dir/data"
@@ -21,7 +21,7 @@ start_mail_servers() {
     "${new[@]}" -subj /CN=ca -keyout "$dir/ca.key" -out "$dir/ca.pem" 2>/dev/null
     "${new[@]}" -subj /CN=localhost -keyout "$dir/key.pem" -out "$dir/cert.pem" \
         -CA "$dir/ca.pem" -CAkey "$dir/ca.key" \
-        -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1 2>/dev/null
+        -addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$address" 2>/dev/null
 
     cat >"$dir/oauth2.conf" <<EOF
 tokeninfo_url = http://127.0.0.1:$((port + 5))/check?token=
@@ -31,7 +31,7 @@ EOF
 base_dir = $dir/run
 state_dir = $dir/state
 log_path = $dir/dovecot.log
-listen = 127.0.0.1
+listen = $address
 protocols = imap lmtp
 import_environment = \$import_environment $inherited
 ssl_cert = <$dir/cert.pem
@@ -93,7 +93,7 @@ inet_protocols = ipv4
 mydestination =
 alias_maps =
 virtual_mailbox_domains = x.test
-virtual_transport = lmtp:inet:127.0.0.1:$((port + 2))
+virtual_transport = lmtp:inet:$address:$((port + 2))
 default_transport = error:no such domain
 message_size_limit = 100000000
 in_flow_delay = 0
@@ -108,8 +108,8 @@ smtpd_sasl_path = $dir/auth
 EOF
     {
         grep -v '^smtp  *inet' /usr/share/postfix/master.cf.dist
-        echo "127.0.0.1:$((port + 3)) inet n - n - - smtpd"
-        echo "127.0.0.1:$((port + 4)) inet n - n - - smtpd -o smtpd_tls_wrappermode=yes"
+        echo "$address:$((port + 3)) inet n - n - - smtpd"
+        echo "$address:$((port + 4)) inet n - n - - smtpd -o smtpd_tls_wrappermode=yes"
     } >"$dir/postfix/master.cf"
     postconf -c "$dir/postfix" -F '*/*/chroot=n'
     run_mail_servers "$dir"

@@ -11,6 +11,7 @@ from email.message import EmailMessage
 from pathlib import Path
 
 DIRECTORY, PORT = Path(os.environ["MAIL_DIRECTORY"]), int(os.environ["MAIL_PORT"])
+ADDRESS = os.environ.get("MAIL_ADDRESS", "127.0.0.1")
 
 
 def send(subject, text):
@@ -20,7 +21,7 @@ def send(subject, text):
     mail["Subject"] = subject
     mail["Message-ID"] = email.utils.make_msgid(domain="x.test")
     mail.set_content(text)
-    with smtplib.SMTP("127.0.0.1", PORT + 3, local_hostname="client.test") as smtp:
+    with smtplib.SMTP(ADDRESS, PORT + 3, local_hostname="client.test") as smtp:
         smtp.send_message(mail)
 
 

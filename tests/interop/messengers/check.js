@@ -165,11 +165,18 @@ const QUESTION = "Question: 你好 & <Grüße>";
 const ANSWER = "Answer: 好的 & <Grüße>";
 const answer = (account) => api("api.v1.AgentService/Reply", { agent, session, requestId: randomUUID(), ...accepted.get(account), text: ANSWER });
 
+// Neither name resolves, so a request for one goes to a site's own address, as if DNS had chosen that site.
+const FORMER = "https://old.example.com";
+for (const address of [FORMER, "https://support.example.com"]) {
+  await api("addresses.v1.AddressService/SetPublicAddress", { requestId: randomUUID(), url: address });
+}
+
 for (const [account, { options, sign, customer = CUSTOMER }] of Object.entries(providers)) {
   const { webhookUrls } = await connect(account, { ...options, api_url: `http://127.0.0.1:${fake.address().port}/${account}` });
   async function deliver(text, secret, webhookUrl) {
     const { query, headers, body } = await sign(text, secret, webhookUrl);
-    const target = query ? `${webhookUrl}?${new URLSearchParams(query)}` : webhookUrl;
+    const site = webhookUrl.startsWith("https:") ? webhookUrls[1] : webhookUrl;
+    const target = query ? `${site}?${new URLSearchParams(query)}` : site;
     // A site responds with 404 or 503 until it has the new settings.
     return until(`${account}'s webhook`, async () => {
       const { status } = await fetch(target, { method: "POST", headers, body });
@@ -180,6 +187,7 @@ for (const [account, { options, sign, customer = CUSTOMER }] of Object.entries(p
   assert.ok([401, 403].includes(forged), `${account} responded to a forgery with ${forged}`);
   assert.equal(await deliver(QUESTION, SECRET, webhookUrls[0]), 200, account);
   assert.equal(await deliver(QUESTION, SECRET, webhookUrls.at(-1)), 200, account);
+  assert.equal(await deliver(QUESTION, SECRET, `${FORMER}/channels/${account}`), 200, account);
   assert.deepEqual(await questions(account), [QUESTION]);
   await answer(account);
   const reply = await until(`the reply on ${account}`, () => replies.find((reply) => reply.account === account && reply.text.includes(ANSWER)));

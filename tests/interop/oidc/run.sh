@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Signs in through the real `oidc-provider`, with RS256 and with ES256.
+# Signs in through the real `oidc-provider`, with RS256 and with ES256. Each sign-in begins at one site, and ends at another.
 #
 # Usage: run.sh ANTIPHON_BINARY
 set -euo pipefail
@@ -11,4 +11,4 @@ export ANTIPHON_OIDC_SUPERVISOR_GROUPS=leads ANTIPHON_OIDC_AGENT_GROUPS=support
 
 cp "$here/package.json" "$here/sso.js" "$work"
 npm install --prefix "$work" --ignore-scripts --no-audit --no-fund --silent
-node "$work/sso.js" "$url" "$ANTIPHON_OIDC_ISSUER"
+node "$work/sso.js" "$url" "http://127.0.0.1:$((port + 10))" "$ANTIPHON_OIDC_ISSUER"

@@ -1,18 +1,20 @@
 // Runs an OpenID Connect provider, and plays the browser of users who sign in to Antiphon through it.
 //
-// Usage: node sso.js ANTIPHON_URL ISSUER
+// Usage: node sso.js ANTIPHON_URL OTHER_SITE_URL ISSUER
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
 import Provider from "oidc-provider";
 
-const [url, issuer] = process.argv.slice(2);
-const redirectUri = "http://127.0.0.1:17851/callback";
+const [url, otherSiteUrl, issuer] = process.argv.slice(2);
+const publicUrl = "https://support.example.com";
+const redirectUri = `${publicUrl}/sign-in`;
 const clientSecret = "a secret with: reserved+characters";
 const groups = { ann: ["support"], admin: ["leads"], guest: ["sales"] };
 
-async function call(method, request, token) {
-  const response = await fetch(`${url}/antiphon.auth.v1.${method}`, {
+async function call(method, request, token, site = url) {
+  const name = method.startsWith("AddressService/") ? "addresses" : "auth";
+  const response = await fetch(`${site}/antiphon.${name}.v1.${method}`, {
     method: "POST",
     headers: { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) },
     body: JSON.stringify(request),
@@ -62,7 +64,8 @@ async function authorize(login) {
   return { attempt: started.attempt, code: parameters.get("code"), state: parameters.get("state") };
 }
 
-const finish = (request) => call("AuthService/FinishSso", request);
+// The public address can lead the browser back to any site.
+const finish = (request) => call("AuthService/FinishSso", request, undefined, otherSiteUrl);
 const signIn = async (login) => finish(await authorize(login));
 
 async function passwordsWork() {
@@ -70,6 +73,8 @@ async function passwordsWork() {
   assert.equal(session.principal?.role, "ROLE_ADMIN", JSON.stringify(session));
 }
 
+assert.equal((await call("AuthService/StartSso", { redirectUri })).reason, "FIELD_INVALID", "not the cluster's address");
+await call("AddressService/SetPublicAddress", { requestId: "0", url: publicUrl }, "dev");
 assert.equal((await call("AuthService/StartSso", { redirectUri })).reason, "IDENTITY_PROVIDER_UNAVAILABLE");
 await passwordsWork();
 assert.deepEqual(await call("SecretService/SetSecret", { requestId: "1", name: "oidc-client-secret", value: clientSecret }, "dev"), {});

@@ -47,7 +47,7 @@ systemctl start basic.target
 lintian --allow-root --fail-on error,warning "$deb"
 echo "ok: lintian"
 
-dpkg --install "$deb" | grep 'antiphon init' >/dev/null
+dpkg --install "$deb" | grep 'antiphon start' >/dev/null
 has UnitFileState enabled
 has ActiveState inactive
 [ -z "$(ls -A "$data")" ]
@@ -57,12 +57,14 @@ has ActiveState inactive
 systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/antiphon.service | tail -n 1
 check_files /usr
 antiphon config check --config "$examples/antiphon.toml" --site fra
-echo "ok: a fresh installation waits for init or join"
+echo "ok: a fresh installation waits for its node"
 
 # A filtered system call kills the process instead of failing, so that the test notices it.
 printf '[Service]\nSystemCallErrorNumber=kill\n' | drop_in strict.conf
-as_node antiphon init --single-node --site fra --config "$config" 2>&1 | grep '^recovery key: antr_' >/dev/null
-systemctl start antiphon
+# This script runs as a unit, in which `start` would not create a node.
+env -i PATH="$PATH" antiphon start 2>&1 | grep '^recovery key: antr_' >/dev/null
+! logged antr_ || fail "the journal has the recovery key"
+[ -z "$(find "$data" "$config" ! -user antiphon)" ]
 curl --silent --fail --output /dev/null http://127.0.0.1:7402/healthz
 await ready
 pid=$(property MainPID)
@@ -73,6 +75,8 @@ has LimitNOFILE 65536
 differs StatusText ''
 ANTIPHON_TOKEN=$(as_node antiphon token admin --data "$data")
 export ANTIPHON_TOKEN
+antiphon site rename main fra
+has MainPID "$pid"
 antiphon routing apply "$examples/routing-minimal.toml" --yes >/dev/null
 systemctl reload antiphon
 await logged reload
@@ -92,14 +96,13 @@ antiphon backup configure --to /var/backups/antiphon >/dev/null
 ! antiphon backup create >/dev/null 2>&1 || fail "the service wrote outside its data directory"
 has NRestarts 0
 drop_in backup-directory.conf <"$examples/backup-directory.conf"
-drop_in port-443.conf <"$examples/port-443.conf"
 echo ANTIPHON_LISTEN_API=127.0.0.1:443 >>/etc/default/antiphon
 systemctl restart antiphon
 await ready
 ANTIPHON_ADDR=127.0.0.1:443 antiphon backup create >/dev/null
 [ -n "$(ls -A /var/backups/antiphon)" ]
 has NRestarts 0
-echo "ok: the drop-ins allow a backup directory and port 443"
+echo "ok: the drop-in allows a backup directory, and the unit port 443"
 
 pid=$(property MainPID)
 printf '[Service]\nTimeoutAbortSec=1s\n' | drop_in abort.conf
@@ -135,13 +138,8 @@ systemctl enable --quiet antiphon
 systemd-run --quiet --uid antiphon --service-type notify antiphon serve --config /etc/first/antiphon.toml \
     --data /var/lib/first
 await ready
-token=$(as_node antiphon token join --site sha --data /var/lib/first 2>/dev/null)
-systemd-run --quiet --unit joining --uid antiphon --property KillSignal=SIGINT \
-    antiphon join 127.0.0.1:7401 --site sha --token "$token" \
-    --config "$config" --api 127.0.0.1:7410 --peer 127.0.0.1:7411 --set listen.admin=127.0.0.1:7412
-await test -e "$config"
-systemctl stop joining
-systemctl start antiphon
+command=$(antiphon site add sha --host http://127.0.0.1:7410 2>/dev/null)
+${command#sudo } 2>&1 | grep 'site sha is ready' >/dev/null
 [ "$(readlink "/proc/$(property MainPID)/exe")" = /usr/local/bin/antiphon ]
 curl --silent --fail --output /dev/null http://127.0.0.1:7412/healthz
 check_files /usr/local

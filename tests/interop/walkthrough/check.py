@@ -1,9 +1,9 @@
-"""Follows the guides as an operator would, while a customer and an agent chat."""
+"""Follows the guides as an operator would, while customers and agents work. Each test needs namespaces of its own."""
 
 import json
 import os
 import re
-import ssl
+import socket
 import subprocess
 import threading
 import time
@@ -13,17 +13,20 @@ from pathlib import Path
 
 import httpx
 from antiphon import Client, Options
-from guide import PASSWORD, PROMETHEUS, S3_HOST, S3_PORT, Machines, Page, wait_for
+from guide import MONITORING_ADDRESS, PASSWORD, REPOSITORY, Operator, Page
+from internet import CA_BUNDLE, MAIL_PORT, OFFICE_ADDRESS, PROVIDERS_ADDRESS
+from network import run, wait_for
 
 SITES = ["fra", "sha", "iad"]
+GROWTH_STEPS_MAX = 12
 
 
 class Chat:
     """A customer who keeps sending numbers, and the agent `grace`, who echoes them."""
 
-    def __init__(self, machines: Machines, urls: list[str]) -> None:
+    def __init__(self, urls: list[str]) -> None:
         # The clients must not bypass the load balancers.
-        options = Options(ca_file=str(machines.ca), learn_endpoints=False)
+        options = Options(ca_file=str(CA_BUNDLE), learn_endpoints=False)
         self.customer = Client(urls, options=options)
         self.desk = Client(urls, options=options)
         self.desk.token = self.desk.auth.sign_in(name="grace", password=PASSWORD).token
@@ -83,110 +86,127 @@ class Chat:
         self.desk.close()
 
 
+def count_steps(blocks: list[tuple[str, str, str]]) -> int:
+    """Counts each command on each machine, and each change of DNS."""
+    steps = 0
+    for _, language, code in blocks:
+        header, *commands = code.splitlines()
+        steps += 1 if language == "dns" else len(commands) * len(re.split(", | and ", header))
+    return steps
+
+
 class Guides(unittest.TestCase):
     def setUp(self) -> None:
-        self.machines = Machines(Path(os.environ["WORK"], self._testMethodName), os.environ["BINARY"])
-        self.addCleanup(self.machines.kill, "*")
-        self.http = self.enterContext(httpx.Client(verify=ssl.create_default_context(cafile=self.machines.ca)))
+        self.work = Path(os.environ["WORK"])
+        self.operator = Operator(self.work, os.environ["BINARY"])
+        self.page = Page("deploy.md")
+        # These commands would format a disk.
+        self.assertEqual([language for _, language, _ in self.page.take("Encrypted disks")], ["text"])
         self.passed = False
 
     def tearDown(self) -> None:
         if not self.passed:
-            self.machines.print_logs()
+            self.operator.print_logs()
 
     def cli(self, arguments: str) -> str:
-        return self.machines.shell("workstation", f"antiphon {arguments}")
-
-    def status_code(self, url: str) -> int | None:
-        try:
-            return self.http.get(url).status_code
-        except httpx.TransportError:
-            return None
-
-    def start_s3(self) -> None:
-        root = self.machines.root("s3")
-        credentials = [{"accessKey": "test", "secretKey": "testsecret"}]
-        identity = {"name": "test", "actions": ["Admin", "Read", "Write", "List"], "credentials": credentials}
-        (root / "s3.json").write_text(json.dumps({"identities": [identity]}))
-        ports = {"master": S3_PORT - 3, "volume": S3_PORT - 2, "filer": S3_PORT - 1, "s3": S3_PORT}
-        flags = " ".join(f"-{name}.port={port} -{name}.port.grpc={port + 10}" for name, port in ports.items())
-        (root / "run/weed.service").write_text(
-            f"Type=simple\nExecStart=weed server -dir={root}/home -ip={S3_HOST} -ip.bind={S3_HOST} {flags} -s3"
-            f" -s3.port.iceberg=0 -s3.config={root}/s3.json -master.volumeSizeLimitMB=64 -volume.max=50"
-        )
-        self.machines.shell("s3", "systemctl start weed")
-        create = "curl --silent --fail --aws-sigv4 aws:amz:us-east-1:s3 --user test:testsecret --request PUT"
-        bucket = f"http://{S3_HOST}:{S3_PORT}/acme-backups"
-        wait_for("SeaweedFS", lambda: subprocess.run([*create.split(), bucket], check=False).returncode == 0)
+        return self.operator.shell("workstation", f"antiphon {arguments}")
 
     def query(self, expression: str) -> list[str]:
-        if self.status_code(f"http://{PROMETHEUS}/-/ready") != 200:
+        try:
+            response = httpx.get(f"http://{MONITORING_ADDRESS}:9090/api/v1/query", params={"query": expression})
+            return [series["value"][1] for series in response.raise_for_status().json()["data"]["result"]]
+        except httpx.HTTPError:
             return []
-        response = self.http.get(f"http://{PROMETHEUS}/api/v1/query", params={"query": expression})
-        return [series["value"][1] for series in response.json()["data"]["result"]]
 
-    def test_three_sites(self) -> None:
-        machines, page = self.machines, Page("deploy.md")
-        # These commands would format a disk.
-        self.assertEqual([language for _, language, _ in page.take("Encrypted disks")], ["text"])
-        self.start_s3()
-        prerequisites = page.section("2. Configure the nodes")
-        joining = page.section("Join the other sites")
-        self.assertEqual(machines.follow(page.take("7. Publish the web console")).count(" is ready\n"), 3)
-        urls = [machines.localize(f"https://{site}.example.com") for site in SITES]
-        self.assertIn("<html", self.http.get(urls[1], follow_redirects=True).text)
-        self.assertRegex(machines.follow(page.take("Start a chat")), "|".join(map(re.escape, urls)))
+    def tell_story(self, actions: dict[str, Callable]) -> None:
+        """Runs the browser test, and carries out the operator's actions that it asks for, one per connection."""
+        internet = self.operator.internet
+        internet.issue("office", "www.example.com", "api.twilio.com")
+        trusted = self.work / ".pki/nssdb"
+        trusted.mkdir(parents=True)
+        run("certutil", "-d", f"sql:{trusted}", "-N", "--empty-password")
+        for authority in internet.authorities:
+            run("certutil", "-d", f"sql:{trusted}", "-A", "-t", "C,,", "-n", authority, "-i", authority)
+        server = self.enterContext(socket.create_server(str(self.work / "operator"), family=socket.AF_UNIX))
+        server.settimeout(0.5)
+        env = os.environ | {
+            "HOME": str(self.work),
+            "NODE_EXTRA_CA_CERTS": str(CA_BUNDLE),
+            "OPERATOR_PASSWORD": PASSWORD,
+            "MAIL_DIRECTORY": str(internet.mail_directory),
+            "MAIL_ADDRESS": PROVIDERS_ADDRESS,
+            "MAIL_PORT": str(MAIL_PORT),
+        }
+        command = ["node_modules/.bin/playwright", "test", "--config", "interop/playwright.config.js", "three-sites"]
+        story = subprocess.Popen(command, cwd=REPOSITORY / "tests/console", env=env)
+        while story.poll() is None:
+            try:
+                connection, _ = server.accept()
+            except TimeoutError:
+                continue
+            with connection, connection.makefile() as request:
+                name, *arguments = json.loads(request.readline())
+                connection.sendall(json.dumps(actions[name](*arguments)).encode())
+        self.assertEqual(story.returncode, 0)
 
-        chat = Chat(machines, urls)
-        # The clients connect from 127.0.0.1, and the load balancers from their own addresses.
-        self.assertRegex(self.cli("audit list --principal user:grace --output json"), r"\b127\.0\.0\.1\b")
-        machines.follow(page.take("9. Set up monitoring"))
+    def test_one_server_to_three_sites(self) -> None:
+        operator, page, single_node = self.operator, self.page, Page("single-node.md")
+        operator.internet.start_pebble()
+        operator.internet.start_mail()
+        page.blocks = page.take("If the site will not return")
+        growth = [block for block in page.blocks if block[0][0].isdigit()]
+        self.assertLessEqual(count_steps(growth), GROWTH_STEPS_MAX)
+        ((_, _, start),) = single_node.section("Start with one command")
+        self.assertIn(start, page.blocks[1][2])
+        self.tell_story(
+            {
+                "follow": lambda last_heading: operator.follow(page.take(last_heading)),
+                "back up": lambda: operator.follow(single_node.section("Back it up")),
+                "shell": operator.shell,
+                "publish": operator.internet.publish,
+                "destroy": operator.destroy,
+            }
+        )
+        self.assertEqual(page.blocks + single_node.blocks, [])
+        self.passed = True
+
+    def test_own_certificates_and_load_balancers(self) -> None:
+        operator, page = self.operator, self.page
+        page.take("If the site will not return")
+        operator.internet.start_s3()
+        prerequisites = [block for block in page.blocks if block[0] == "Configure the nodes"]
+        joining = [block for block in page.blocks if block[0] == "Join the other sites"]
+        operator.follow(page.take("Set up the load balancers"))
+        urls = [f"https://{site}.example.com" for site in SITES]
+
+        chat = Chat(urls)
+        # The log has the client's address, and not that of the load balancer.
+        self.assertIn(OFFICE_ADDRESS, self.cli("audit list --principal user:grace --output json"))
+        operator.follow(page.take("Set up monitoring"))
         chat.continues("the backup")
         wait_for("three scraped nodes", lambda: self.query("up{job='antiphon'}") == ["1"] * 3)
         wait_for("the backup's metric", lambda: self.query("antiphon_backup_last_success_timestamp_seconds > 0"))
-        machines.follow(page.take("10. Run a failover drill"))
+        operator.follow(page.take("Run a failover drill"))
         chat.continues("the drill")
         self.assertEqual(page.blocks, [])
         chat.finish()
 
         # New clients start at Frankfurt again.
-        chat = Chat(machines, urls)
+        chat = Chat(urls)
         self.assertEqual([chat.customer.url, chat.desk.url], [urls[0]] * 2)
-        machines.kill("fra-n1")
-        wait_for("Frankfurt's health check to fail", lambda: self.status_code(f"{urls[0]}/site-health") == 503)
-        machines.kill("fra-lb")
+        operator.destroy("fra-n1")
         chat.continues("the loss of Frankfurt")
+        self.assertEqual([httpx.get(f"{url}/readyz").status_code for url in urls], [503, 200, 200])
         chat.finish()
         self.cli("backup create")
 
-        for site in SITES:
-            machines.destroy(f"{site}-n1")
+        operator.destroy("sha-n1")
+        operator.destroy("iad-n1")
         restore, *checks = Page("disaster-recovery.md").section("Restore from a backup")
-        machines.follow([*prerequisites, restore, *joining, *checks])
+        operator.follow([*prerequisites, restore, *joining, *checks])
         transcript = self.cli(f"conversation show {chat.chat.conversation_id} --output json")
         self.assertEqual(re.findall(r'"text": "(\d+)"', transcript), [it for it in chat.echoes for _ in range(2)])
-        Chat(machines, urls).finish()
-        self.passed = True
-
-    def test_single_node(self) -> None:
-        machines, page = self.machines, Page("single-node.md")
-        # The suite `acme` tests `antiphon start`, which needs a certificate authority.
-        page.take("Keep it running")
-        machines.follow(page.take("3. Back it up"))
-        self.assertIn("no redundancy", self.cli("status"))
-        # The other two addresses start to answer when their nodes have joined.
-        chat = Chat(machines, [machines.localize(f"https://10.{number}.0.1:7400") for number in (1, 2, 3)])
-        machines.kill("fra-n1")
-        machines.shell("fra-n1", "sudo systemctl start antiphon")
-        chat.continues("a crash")
-
-        machines.follow(page.take("Grow to three sites"))
-        self.assertEqual(page.blocks, [])
-        # An election with the `global` profile would take longer.
-        self.assertLess(chat.continues("two sites joined"), 3)
-        machines.kill("fra-n1")
-        chat.continues("the loss of the first node")
-        chat.finish()
+        Chat(urls).finish()
         self.passed = True
 
 

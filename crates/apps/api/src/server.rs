@@ -11,20 +11,25 @@ mod decode_errors;
 mod gate;
 #[cfg(test)]
 pub(crate) mod open_access;
+mod proxies;
 pub(crate) mod reflection;
 mod rpcs;
 
 use std::sync::Arc;
 
+use axum::extract::State;
+use axum::response::IntoResponse;
+use axum::routing::get;
 use ipnet::IpNet;
 use listener::{Health, RemoteAddress, client_address};
 use requests::methods::MethodTable;
 use requests::metrics::MetricsLayer;
 use requests::network::{ClientNetwork, network_of};
-use tonic::codegen::http::Request;
+use tonic::codegen::http::header::CACHE_CONTROL;
+use tonic::codegen::http::{Request, StatusCode};
 use tonic::service::{AxumBody, Routes};
 use tonic_web::GrpcWebLayer;
-use tower::util::MapRequestLayer;
+use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
@@ -45,8 +50,7 @@ pub fn routes(
     origins: OriginPolicy,
     access: AccessControl,
 ) -> Routes {
-    let health = health.service();
-    let routes = Routes::new(tonic_health::pb::health_server::HealthServer::new(health));
+    let routes = Routes::new(tonic_health::pb::health_server::HealthServer::new(health.service()));
     let router = reflection::add_routes(routes.into_axum_router(), methods.schemas().collect());
     let router = rpcs::add_routes(router, edge, methods)
         .layer(DecodeErrorsLayer)
@@ -54,8 +58,18 @@ pub fn routes(
         .layer(MetricsLayer { metrics: edge.rpc().clone(), tracer: edge.tracer().clone() })
         .layer(GrpcWebLayer::new())
         .layer(crate::connect::ConnectLayer::new(methods.schemas()))
-        .layer(OriginFilterLayer::new(origins));
+        .layer(MapResponseLayer::new(proxies::disable_buffering::<AxumBody>))
+        .layer(OriginFilterLayer::new(origins))
+        .route("/readyz", get(readyz).with_state(health.clone()));
     Routes::from(router).prepare()
+}
+
+/// Answers the health checks of DNS providers, which cannot reach the admin port. Anyone can ask, so
+/// the response gives no reason.
+async fn readyz(State(health): State<Health>) -> impl IntoResponse {
+    let status =
+        if health.is_ready().await { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, [(CACHE_CONTROL, "no-store")])
 }
 
 /// Applies the API's origin policy to plain HTTP routes.

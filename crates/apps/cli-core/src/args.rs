@@ -16,8 +16,10 @@ pub struct AddrArgs {
     /// Comma-separated API addresses of cluster nodes, in order of preference.
     ///
     /// Defaults to the context's addresses, or to `127.0.0.1:7400`. Only a loopback address uses
-    /// plain text by default. Prefix an address with `https://` or `http://` to choose.
+    /// plain text by default. Prefix an address with `https://` or `http://` to choose. The address of
+    /// any page of the console also works, such as `https://support.example.com`.
     #[arg(long, env = "ANTIPHON_ADDR", value_delimiter = ',', value_name = "HOST:PORT")]
+    #[arg(value_parser = |typed: &str| Ok::<_, String>(crate::connection::parse_address(typed)))]
     pub addr: Vec<String>,
     /// API key or other bearer token. Defaults to the token that `antiphon login` saved.
     #[arg(long, env = "ANTIPHON_TOKEN", hide_env_values = true, value_name = "TOKEN")]

@@ -5,10 +5,13 @@
 //! leaves this machine only if the user wrote `http://`.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::OutputFormat;
-use client::{Client, Options};
+use client::{BoxIo, Client, ClientDeps, Options};
+use outbound::address_guard::Guard;
+use outbound::proxy::Scheme;
 
 use crate::args::{AddrArgs, ConnectionArgs};
 use crate::contexts::{Contexts, Token};
@@ -72,8 +75,8 @@ pub struct Target {
     /// The addresses as the user wrote them, in order of preference.
     pub addresses: Vec<String>,
     token: Option<Token>,
-    /// True if the token comes from a context.
-    is_saved: bool,
+    /// The name of the context that the token comes from.
+    context: Option<String>,
     ca_pem: Option<Vec<u8>>,
 }
 
@@ -92,16 +95,16 @@ impl Target {
     /// Creates a target without a credential.
     pub fn anonymous(addresses: Vec<String>, ca_file: Option<&Path>) -> Result<Self, CliError> {
         let read = |file| std::fs::read(file).map_err(|error| CliError::unreadable(file, &error));
-        Ok(Self { addresses, token: None, is_saved: false, ca_pem: ca_file.map(read).transpose()? })
+        Ok(Self { addresses, token: None, context: None, ca_pem: ca_file.map(read).transpose()? })
     }
 
     fn resolve(args: &AddrArgs, saved: &Contexts) -> Result<Self, CliError> {
         let name = args.context.as_ref().or_else(|| saved.matching(&args.addr));
         let context = name.map(|name| saved.get(name)).transpose()?;
         let addresses = match context {
-            _ if !args.addr.is_empty() => args.addr.clone(),
-            Some(context) => context.addresses.clone(),
-            None => vec![DEFAULT_ADDR.to_owned()],
+            Some(context) => context.addresses_for(&args.addr),
+            None if args.addr.is_empty() => vec![DEFAULT_ADDR.to_owned()],
+            None => args.addr.clone(),
         };
         let given = args.token.clone().filter(|token| !token.0.is_empty());
         if given.is_none() && context.is_some_and(|context| !context.has_all(&addresses)) {
@@ -116,10 +119,39 @@ impl Target {
         let ca_file = args.ca_file.as_deref();
         let ca_file = ca_file.or_else(|| context?.ca_file.as_deref());
         Ok(Self {
-            is_saved: given.is_none() && saved_token.is_some(),
+            context: name.filter(|_| given.is_none() && saved_token.is_some()).cloned(),
             token: given.or(saved_token).or(dev),
             ..Self::anonymous(addresses, ca_file)?
         })
+    }
+
+    /// Returns true if the session is a context's, and reaches the cluster with TLS. Any other may go
+    /// through a tunnel, beyond which the cluster's addresses mean something else.
+    pub fn may_save_fallbacks(&self) -> bool {
+        let has_tls = |address: &String| self.endpoint(address).starts_with(HTTPS);
+        self.context.is_some() && self.addresses.iter().all(has_tls)
+    }
+
+    /// Replaces the fallbacks of the session's context with those of `origins` that have TLS.
+    pub fn save_fallbacks(&self, origins: impl Iterator<Item = String>) -> Result<(), CliError> {
+        let mut saved = Contexts::load()?;
+        let context = self.context.as_ref().and_then(|name| saved.contexts.get_mut(name));
+        // Another command may have signed in elsewhere meanwhile.
+        let Some(context) = context.filter(|context| context.token == self.token) else {
+            return Ok(());
+        };
+        let mut fallbacks = Vec::new();
+        for origin in origins.filter(|origin| origin.starts_with(HTTPS)) {
+            let address = parse_address(&origin);
+            if !context.addresses.contains(&address) && !fallbacks.contains(&address) {
+                fallbacks.push(address);
+            }
+        }
+        if fallbacks == context.fallbacks {
+            return Ok(());
+        }
+        context.fallbacks = fallbacks;
+        saved.save()
     }
 
     /// Returns the CA certificates to trust instead of the system's, in the PEM format.
@@ -142,7 +174,14 @@ impl Target {
             ..options
         };
         let endpoints = addresses.iter().map(|address| self.endpoint(address));
-        let client = Client::connect(endpoints, options)
+        let uses_tls = endpoints.clone().any(|endpoint| endpoint.starts_with(HTTPS));
+        let scheme = if uses_tls { Scheme::Https } else { Scheme::Http };
+        let dial = move |address: String| async move {
+            let connection = Guard::for_command_line().connect(scheme, &address).await?;
+            Ok(Box::new(connection) as BoxIo)
+        };
+        let deps = ClientDeps { dial: Arc::new(dial), ..ClientDeps::default() };
+        let client = Client::connect_with(endpoints, options, deps)
             .map_err(|error| CliError::usage(error.message).with_hint("--addr HOST:PORT"))?;
         match &self.token {
             Some(token) => client
@@ -159,7 +198,7 @@ impl Target {
         let is_safe = |address: &String| {
             address.starts_with(HTTP) || self.endpoint(address).starts_with(HTTPS)
         };
-        is_dev || (!self.is_saved && self.addresses.iter().all(is_safe))
+        is_dev || (self.context.is_none() && self.addresses.iter().all(is_safe))
     }
 
     /// Returns `address` in the SDK's form: `https://host:port` for TLS, or else `host:port`.
@@ -175,6 +214,24 @@ impl Target {
         let is_plain = written.starts_with(HTTP)
             || (!written.starts_with(HTTPS) && is_loopback(host) && self.ca_pem.is_none());
         if is_plain { host.to_owned() } else { format!("{HTTPS}{host}") }
+    }
+}
+
+/// Returns an address with its port, and without the path of a page. A domain name alone stands for
+/// HTTPS. Anything else is returned as it is, for the SDK to check.
+pub fn parse_address(typed: &str) -> String {
+    let typed = typed.trim();
+    let rest = host_and_port(typed);
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    let scheme = &typed[..typed.len() - rest.len()];
+    let has_port = authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
+    let is_domain = config::certifiable_host(&format!("{HTTPS}{authority}")).is_some();
+    match scheme {
+        "" if typed.contains("://") => typed.to_owned(),
+        _ if has_port => format!("{scheme}{authority}"),
+        HTTP => format!("{HTTP}{authority}:80"),
+        "" if !is_domain => typed.to_owned(),
+        _ => format!("{HTTPS}{authority}:443"),
     }
 }
 
@@ -246,6 +303,33 @@ mod tests {
             assert_eq!(target.token, args.token);
             assert!(target.ca_pem.is_some());
         }
+    }
+
+    #[test]
+    fn address_of_a_page_is_accepted() {
+        for (typed, address) in [
+            ("https://support.example.com", "https://support.example.com:443"),
+            ("https://support.example.com/setup#ants_1", "https://support.example.com:443"),
+            ("support.example.com", "https://support.example.com:443"),
+            ("http://localhost:7400/", "http://localhost:7400"),
+            ("http://[::1]", "http://[::1]:80"),
+            ("10.0.0.1:7400", "10.0.0.1:7400"),
+            ("10.0.0.1", "10.0.0.1"),
+            ("ftp://a.example:1", "ftp://a.example:1"),
+        ] {
+            assert_eq!(parse_address(typed), address);
+        }
+    }
+
+    #[test]
+    fn fallbacks_follow_the_contexts_addresses_unless_a_node_is_selected() {
+        let (own, fallback) = (vec!["a:1".to_owned()], vec!["b:1".to_owned()]);
+        let context =
+            Context { addresses: own.clone(), fallbacks: fallback.clone(), ..Context::default() };
+        assert_eq!(context.addresses_for(&[]), ["a:1", "b:1"]);
+        assert_eq!(context.addresses_for(&own), ["a:1", "b:1"]);
+        assert_eq!(context.addresses_for(&fallback), ["b:1"]);
+        assert!(context.has_all(&fallback));
     }
 
     #[test]

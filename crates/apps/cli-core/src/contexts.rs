@@ -33,6 +33,9 @@ impl fmt::Debug for Token {
 pub struct Context {
     /// The API addresses, as the user wrote them.
     pub addresses: Vec<String>,
+    /// The other addresses that the cluster last reported, which are tried after `addresses`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fallbacks: Vec<String>,
     /// The absolute path of the CA certificates for verifying the nodes.
     pub ca_file: Option<PathBuf>,
     /// The user who last signed in.
@@ -111,7 +114,16 @@ impl Contexts {
 impl Context {
     /// Returns true if every one of `addresses` belongs to this context.
     pub fn has_all(&self, addresses: &[String]) -> bool {
-        addresses.iter().all(|one| self.addresses.contains(one))
+        addresses.iter().all(|one| self.addresses.contains(one) || self.fallbacks.contains(one))
+    }
+
+    /// Returns the addresses to try for a command that was `given` these. Giving the context's own
+    /// addresses is like giving none, while any other choice selects particular nodes.
+    pub fn addresses_for(&self, given: &[String]) -> Vec<String> {
+        if given.is_empty() || given == self.addresses {
+            return [self.addresses.as_slice(), &self.fallbacks].concat();
+        }
+        given.to_vec()
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use client::{CallError, CallErrorKind, REQUEST_ID};
+use client::{CALL_ID, CallError, CallErrorKind, REQUEST_ID};
 use proto_api::v1::ErrorReason;
 
 use crate::output::sanitize;
@@ -200,8 +200,12 @@ impl From<CallError> for CliError {
             CallErrorKind::OutcomeUnknown | CallErrorKind::TimedOut => Exit::TimedOut,
             CallErrorKind::Internal => Exit::Error,
         };
+        let message = error.message.trim_end_matches('.');
         Self {
-            message: error.message.trim_end_matches('.').to_owned(),
+            message: match error.metadata.get(CALL_ID) {
+                Some(id) => format!("{message} (call {id} in the node's log)"),
+                None => message.to_owned(),
+            },
             reason: Some(error.reason_name().to_owned()),
             hint: hint_from_metadata(&error).or(hint_from_reason(&error).map(str::to_owned)),
             exit,

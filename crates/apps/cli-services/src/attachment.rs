@@ -143,10 +143,7 @@ pub(crate) async fn transfer(
 }
 
 fn http_client(target: &Target, is_tls: bool) -> reqwest::Result<reqwest::Client> {
-    // This fails only if a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let builder = reqwest::Client::builder()
-        .no_proxy()
+    let builder = outbound::http::command_line_client()
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(TRANSFER_TIMEOUT);

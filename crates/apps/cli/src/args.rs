@@ -30,10 +30,10 @@ pub use self::backup::{
 };
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSignOutArgs};
 pub use cluster::{
-    CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
-    LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
-    ProfileArgs, ProfileCommand, ResumeArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs,
-    SpoolCommand, SpoolDropArgs,
+    AddressArgs, AddressCommand, CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand,
+    DrillEndArgs, DrillSiteArgs, LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand,
+    NodeRemoveArgs, NodesArgs, ProfileArgs, ProfileCommand, ResumeArgs, SiteAddArgs, SiteCommand, SiteRenameArgs,
+    SiteReplaceArgs, SiteRetireArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
 };
 pub use keys::{AdminTokenArgs, JoinTokenArgs, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
@@ -76,8 +76,9 @@ pub struct Cli {
 pub enum Command {
     /// Run a single node with persistent data, and print the link that creates the first admin.
     ///
-    /// The first run creates the data directory, with the configuration file `antiphon.toml` in it.
-    /// Later runs restart the same node. The flags are saved, so they are needed only once.
+    /// The first run creates the node, or joins a cluster with --join. Later runs restart the same node.
+    /// The flags are saved in `antiphon.toml`, so they are needed only once. If root runs it where the
+    /// systemd service is installed, it enables and starts that service, and then exits.
     /// Under a service manager, it never creates a node, because a volume may be missing.
     Start(StartArgs),
     /// Run a three-site development cluster in one process.
@@ -171,6 +172,8 @@ pub enum Command {
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Show or change the public address, which links, embed codes and webhook addresses name.
+    Address(AddressArgs),
     /// Generate the keys with which every node of a new cluster can run the same command.
     ///
     /// This needs no cluster. The output holds the cluster key, so treat it like a private key.
@@ -358,6 +361,13 @@ pub struct StatusArgs {
     /// Also show the nodes, Raft groups, archives and journals that have no problem.
     #[arg(long, short)]
     pub verbose: bool,
+    /// Test the public address and every site's address from this machine, as a browser uses them.
+    ///
+    /// Checks each DNS record: the name, the certificate, CORS, streams and the upload size. Each
+    /// record gets one test upload of the largest allowed file, which is not stored. Exits with code
+    /// 3 if a check fails.
+    #[arg(long, conflicts_with_all = ["watch", "wait"])]
+    pub outside: bool,
     /// Wait for this state, retrying while no node responds. Exits with code 6 on a timeout.
     #[arg(long, value_enum, value_name = "STATE", conflicts_with = "watch")]
     pub wait: Option<WaitState>,

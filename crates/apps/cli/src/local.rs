@@ -9,9 +9,13 @@ pub mod backups;
 mod bootstrap_secret;
 mod demo;
 mod dev;
+mod greeting;
+mod pause;
 mod preflight;
 mod process;
+mod promote;
 mod recover;
+mod service;
 mod settings;
 mod start;
 mod systemd;
@@ -27,8 +31,9 @@ pub use admin_token::admin_token;
 pub use backups::backup;
 pub use bootstrap_secret::bootstrap_secret;
 pub use dev::dev;
-pub use preflight::check;
+pub use preflight::{CheckOutcome, check, outcome_cell, outcome_word};
 pub use process::ShutdownSignals;
+pub use promote::promote;
 pub use recover::recover;
 pub use start::start;
 
@@ -86,13 +91,13 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     }
     print_join_steps(&layered.config);
     let data = Path::new(&layered.config.node.data_dir);
-    let setup_token = production.block_on(server::setup_token(&production.env(), data))?;
-    let console = layered.config.public_url(layered.config.listen.api);
+    let setup_token = production.block_on(offline::setup_token(&production.env(), data))?;
+    let console = layered.config.initial_address(layered.config.listen.api);
     eprintln!("to finish in a browser, open {console}/setup and enter the setup token below");
     eprintln!(
         "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
     );
-    print_recovery_key(&production.block_on(server::first_recovery_key(&production.env(), data))?);
+    print_recovery_key(&production.block_on(offline::first_recovery_key(&production.env(), data))?);
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }
@@ -142,7 +147,7 @@ fn advertised_peer_address(config: &Config) -> String {
 /// Runs a node until it receives a termination signal or fails.
 pub fn serve(args: ServeArgs) -> Result<Exit, CliError> {
     let layered = settings::load_to_run(&args.node)?;
-    process::run(layered, ConfigLayers::new(args.node, Vec::new()), |_| {})
+    process::run(layered, ConfigLayers::new(args.node, Vec::new()), service::greet_starter)
 }
 
 /// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
@@ -279,10 +284,9 @@ fn node_failure(error: impl Borrow<NodeError>) -> CliError {
         NodeError::IdentityMismatch { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon config show, to see the source of each value"),
-        NodeError::ClusterMismatch { .. } => failure.with_exit(Exit::Refused).with_hint(
-            "the same command with --data DIR and an empty directory; after antiphon \
-                 recover, remove cluster.join from the configuration",
-        ),
+        NodeError::ClusterMismatch { .. } => failure
+            .with_exit(Exit::Refused)
+            .with_hint("the same command with --data DIR and an empty directory"),
         NodeError::RoutingConfig(_) => failure
             .with_exit(Exit::Refused)
             .with_hint("fix the routing configuration, then run the command again"),

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 
 use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest, StartEnrollmentRequest};
 use cli_core::args::AddrArgs;
-use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
+use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect, parse_address};
 use cli_core::contexts::{Context, Contexts, Token};
 use cli_core::error::{CliError, Exit};
 use cli_core::labels::enum_label;
@@ -25,7 +25,10 @@ struct Session {
     principal: Principal,
 }
 
-pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
+pub async fn login(mut args: LoginArgs) -> Result<Exit, CliError> {
+    if let Some(url) = &args.url {
+        args.nodes.addr = vec![parse_address(url)];
+    }
     let (name, mut context) = context_for(&args.nodes, &Contexts::load()?)?;
     let client = sign_in_target(&args.nodes, &context)?.connect()?;
     let session = if args.sso {
@@ -42,13 +45,13 @@ pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
     saved.save()?;
     let (user, role) = (&session.principal.name, enum_label(session.principal.role()));
     eprintln!("signed in as {user} ({role}); the current context is {name}");
+    crate::address::learn_sites(&AddrArgs { context: Some(name), token: None, ..args.nodes }).await;
     Ok(Exit::Ok)
 }
 
 /// Returns the nodes that receive the credentials: those in `--addr`, or else all of the context.
 fn sign_in_target(args: &AddrArgs, context: &Context) -> Result<Target, CliError> {
-    let addresses = if args.addr.is_empty() { &context.addresses } else { &args.addr };
-    Target::anonymous(addresses.clone(), context.ca_file.as_deref())
+    Target::anonymous(context.addresses_for(&args.addr), context.ca_file.as_deref())
 }
 
 /// Returns the context to sign in to, and its name. A context of another cluster is replaced only
@@ -62,6 +65,7 @@ fn context_for(args: &AddrArgs, saved: &Contexts) -> Result<(String, Context), C
     let mut context = saved.contexts.get(&name).cloned().unwrap_or_default();
     if !context.has_all(&args.addr) {
         context.addresses.clone_from(&args.addr);
+        context.fallbacks.clear();
     }
     if context.addresses.is_empty() {
         context.addresses.push(DEFAULT_ADDR.to_owned());

@@ -8,6 +8,7 @@
 #[macro_use]
 extern crate cli_core;
 
+mod address;
 mod agent;
 mod archive;
 mod args;
@@ -26,6 +27,7 @@ mod local;
 mod log;
 mod login;
 mod man;
+mod new_site;
 mod node;
 mod permissions;
 mod profile;
@@ -130,6 +132,9 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Cluster(ClusterCommand::BootstrapSecret(args)) => local::bootstrap_secret(&args),
         Command::Backup(args) => local::backup(args.command),
         Command::Recover(args) => local::recover(&args),
+        Command::Site(args::SitesArgs { command: args::SiteCommand::Promote(args) }) => {
+            local::promote(&args, terminal)
+        }
         Command::Preflight(args) => local::check(args, terminal),
         Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
         Command::Config(args) => match args.command {
@@ -160,7 +165,9 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
     match command {
         Command::Status(args) => {
             let conn = CliConnection::from_args(&args.conn)?;
-            status::run(&conn, &args, terminal).await
+            let exit = status::run(&conn, &args, terminal).await?;
+            address::learn_sites(&args.conn.nodes).await;
+            Ok(exit)
         }
         Command::Login(args) => login::login(args).await,
         Command::Logout(args) => login::logout(args).await,
@@ -190,6 +197,7 @@ async fn run_cluster_command(
     terminal: Terminal,
 ) -> Result<Exit, CliError> {
     match command {
+        ClusterCommand::Address(args) => address::run(args).await,
         ClusterCommand::Spool(args) => spool::run(args, terminal).await,
         ClusterCommand::Layout(args) => layout::run(args, terminal).await,
         ClusterCommand::Drill(args) => drill::run(args, terminal).await,

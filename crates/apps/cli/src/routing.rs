@@ -165,6 +165,7 @@ async fn apply(
         dry_run: options.dry_run,
         requested_by: String::new(),
         request_id: options.request_id,
+        ..Default::default()
     };
     let applied = operator.apply_routing_config(request).await;
     let applied = applied.map_err(|error| update_error(error, expected_version))?;

@@ -7,32 +7,140 @@
 use std::time::Duration;
 
 use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
+use cli_core::args::AddrArgs;
+use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
+use cli_core::table::or_dash;
 use cli_core::terminal::Terminal;
 use client::api;
 use tokio::time::Instant;
 
-use crate::args::{SiteCommand, SiteReplaceArgs, SitesArgs};
+use crate::args::{SiteCommand, SiteReplaceArgs, SiteRetireArgs, SitesArgs};
 use crate::drain::{self, DrainScope};
 use crate::node::wait_until_removed;
-use crate::status;
+use crate::{new_site, status};
+
+/// Interval for reading the progress of a retirement.
+const RETIREMENT_POLL: Duration = Duration::from_millis(500);
 
 pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
         SiteCommand::List { conn } => list(&CliConnection::from_args(&conn)?, terminal).await,
+        SiteCommand::Add(args) => new_site::add(args).await,
+        SiteCommand::Cancel { site, conn } => new_site::cancel(site, &conn).await,
+        SiteCommand::Rename(args) => new_site::rename(args).await,
+        SiteCommand::Set { site, host, conn } => crate::address::set_site(site, host, &conn).await,
         SiteCommand::Drain { drain, spread, now } => {
             let spread = if now { Duration::ZERO } else { spread };
             drain::drain(DrainScope::Site, drain, spread, terminal).await
         }
         SiteCommand::Resume(again) => drain::resume(DrainScope::Site, again).await,
         SiteCommand::Replace(lost) => replace(lost, terminal).await,
+        SiteCommand::Retire(args) => retire(args, terminal).await,
+        SiteCommand::Promote(_) => Err(CliError::new("this command runs without a connection")),
     }
 }
 
 async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
-    conn.show(api::GetStatusRequest {}, |status| out!("{}", status::sites(&status, terminal))).await
+    let new_sites = new_site::render(&new_site::fetch(conn).await, terminal);
+    let print = |status| out!("{}{new_sites}", status::sites(&status, terminal));
+    conn.show(api::GetStatusRequest {}, print).await
+}
+
+async fn retire(args: SiteRetireArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.operation.conn)?;
+    let (site, wait) = (&args.site, args.operation.wait);
+    let request = api::RetireSiteRequest {
+        request_id: args.operation.idempotency.request_id,
+        site: site.clone(),
+        successor: args.successor,
+        dry_run: true,
+        requested_by: String::new(),
+    };
+    let plan = conn.client.operator().retire_site(request.clone()).await?;
+    eprint!("{}", describe_retirement(&plan));
+    terminal.confirm(&format!("Permanently retire site {site}?"), args.operation.yes)?;
+    let request = api::RetireSiteRequest { dry_run: false, successor: plan.successor, ..request };
+    let remaining = with_other_sites(&conn, &args.operation.conn.nodes, site).await?;
+    let retired = conn.start_operation(request, wait).await?;
+    wait_until_retired(&remaining, site, &retired, wait).await?;
+    // The site's name may pass to someone else, who must get neither a token nor a password.
+    crate::address::learn_sites(&args.operation.conn.nodes).await;
+    match conn.output {
+        OutputFormat::Json => json::print("RetireSiteResponse", &retired)?,
+        OutputFormat::Table => {
+            eprintln!("retired {site}; take its servers out of DNS, and erase their disks");
+            eprintln!("the widget's embed code still names it: antiphon channel widget embed");
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Returns a connection that outlives `site`, because it also knows the nodes of the other sites.
+async fn with_other_sites(
+    conn: &CliConnection,
+    nodes: &AddrArgs,
+    site: &str,
+) -> Result<CliConnection, CliError> {
+    let status = conn.client.operator().get_status(api::GetStatusRequest {}).await?;
+    let target = Target::from_args(nodes)?;
+    let uses_tls = |address: &String| target.endpoint(address).starts_with("https://");
+    let others = status.nodes.into_iter().filter(|node| node.site != site);
+    let mut addresses = target.addresses.clone();
+    addresses.extend(others.map(|node| node.api_address));
+    // One client cannot mix the two.
+    addresses.retain(|address| uses_tls(address) == target.addresses.iter().any(uses_tls));
+    let client = target.connect_to(&addresses, client::Options::default())?;
+    Ok(CliConnection { client, output: conn.output })
+}
+
+fn describe_retirement(plan: &api::RetireSiteResponse) -> String {
+    let successor = &plan.successor;
+    let redundancy = match plan.remaining_sites {
+        1 => "one site remains, so only a backup survives its loss\n",
+        2 => "two sites remain, one of them as a copy, so nothing fails over by itself\n",
+        _ => "",
+    };
+    format!(
+        "nodes that are removed: {}\naccounts that move to {successor}: {}\n\
+         agents who move to {successor}: {}\n\
+         links and webhooks that use the site's own address stop working\n{redundancy}",
+        or_dash(&plan.nodes.join(", ")),
+        or_dash(&plan.accounts.join(", ")),
+        plan.agents
+    )
+}
+
+/// Prints each step of a retirement until it has ended.
+async fn wait_until_retired(
+    conn: &CliConnection,
+    site: &str,
+    retired: &api::RetireSiteResponse,
+    within: Duration,
+) -> Result<(), CliError> {
+    let started = Instant::now();
+    let mut shown = String::new();
+    loop {
+        let status = conn.poll_operation(api::GetStatusRequest {}).await?;
+        // The node that answers may not have applied the request yet.
+        let has_nodes = status.nodes.iter().any(|node| retired.nodes.contains(&node.node));
+        match status.retirement.filter(|retirement| retirement.site == site) {
+            None if !has_nodes => return Ok(()),
+            Some(retirement) if retirement.progress != shown => {
+                eprintln!("{}", retirement.progress);
+                shown = retirement.progress;
+            }
+            _ => {}
+        }
+        if started.elapsed() >= within {
+            let what = format!("the retirement of {site} is still in progress");
+            return Err(CliError::still_in_progress(&what, within)
+                .with_reason("STILL_LEAVING")
+                .with_hint("antiphon status, to see what it is waiting for"));
+        }
+        tokio::time::sleep(RETIREMENT_POLL).await;
+    }
 }
 
 async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliError> {

@@ -3,6 +3,7 @@
 //! The second line reports overall health, and the exit code is 3 if the cluster needs attention.
 //! `view` renders the sections, and `wait` implements `--wait`.
 
+mod outside;
 mod providers;
 mod retention;
 mod view;
@@ -21,6 +22,7 @@ use client::CallError;
 use client::api::{self, Health, SiteState};
 
 use crate::args::{StatusArgs, WaitState};
+use crate::new_site;
 
 /// The interval between refreshes with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,15 +35,19 @@ pub async fn run(
     args: &StatusArgs,
     terminal: Terminal,
 ) -> Result<Exit, CliError> {
+    if args.outside {
+        return outside::run(conn, &args.conn.nodes, terminal).await;
+    }
     let operator = conn.client.operator();
     let fetch = async || {
         let status = operator.get_status(api::GetStatusRequest {}).await;
-        status.map(with_transitions)
+        status.map(with_transitions).map(with_copies)
     };
     if let Some(WaitState::Healthy) = args.wait {
         let (last, result) = wait::until_healthy(args.timeout, fetch).await;
         if let Some(status) = last {
             print(args, &status, &providers::fetch(conn).await, terminal)?;
+            print_new_sites(conn, terminal).await;
         }
         return result.map(|()| Exit::Ok);
     }
@@ -55,6 +61,7 @@ pub async fn run(
             with_timeout(providers::TIMEOUT, backups)
         );
         print(args, &status, &listed, terminal)?;
+        print_new_sites(conn, terminal).await;
         cli_services::backup::warn_if_paused(&settings.unwrap_or_default());
         cli_services::backup::warn_if_failing(&backups.unwrap_or_default().backups);
         return Ok(exit_for_health(&status));
@@ -68,6 +75,12 @@ pub async fn run(
             Err(failure) => eprint!("{}", failure.render(terminal.for_stderr())),
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
+    }
+}
+
+async fn print_new_sites(conn: &CliConnection, terminal: Terminal) {
+    if conn.output == OutputFormat::Table {
+        out!("{}", new_site::render(&new_site::fetch(conn).await, terminal));
     }
 }
 
@@ -96,6 +109,24 @@ fn with_transitions(mut status: api::GetStatusResponse) -> api::GetStatusRespons
         status.problems.extend(transitions);
         let next = "antiphon status --wait healthy    wait until the cluster has settled";
         status.next_steps.insert(0, next.to_owned());
+    }
+    status
+}
+
+/// Puts the progress of each node that is copying first, because it explains the other problems. While a
+/// node is unreachable or the cluster is down, that is more urgent.
+fn with_copies(mut status: api::GetStatusResponse) -> api::GetStatusResponse {
+    if status.health() == Health::Down || status.nodes.iter().any(|node| !node.reachable) {
+        return status;
+    }
+    let copying = status.nodes.iter().filter_map(|node| {
+        let progress = new_site::describe_copy(node.copying.as_ref()?);
+        Some(format!("node {} is copying the data: {progress}", node.node))
+    });
+    let copying = Vec::from_iter(copying);
+    if !copying.is_empty() {
+        status.set_health(Health::Degraded);
+        status.problems.splice(..0, copying);
     }
     status
 }

@@ -141,10 +141,10 @@ fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, Cli
     production.block_on(async {
         let env = production.env();
         let backup = local::backups::open(&env, &stored).await?;
-        let cells = server::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
+        let cells = offline::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
         let mut recorder = BackupRecorder::new(recorder, &cells, backup.summary().started_wall_ms);
         let from_ms = recorder.earliest_close_ms();
-        server::read_backup_archive(&env, scratch.path(), &backup, from_ms, &mut |one| {
+        offline::read_backup_archive(&env, scratch.path(), &backup, from_ms, &mut |one| {
             recorder.observe(one)
         })
         .await

@@ -1,38 +1,35 @@
-//! Tests for the routes, the allowed origins and the published URL.
+//! Tests for the routes and the allowed origins.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
 use proto_api::v1::Refusal;
-use service_kit::{PeerHandler, Registry, ServiceContext, testing};
+use service_kit::{
+    AddressBook, CONTROL_GROUP, PeerHandler, Registry, ServiceContext, Transaction, testing,
+};
 use ticket_model::v1::{ActorKind, MailHeaders, TicketEntry};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
 use crate::inbox_page::unfolded_mails;
-use crate::stored::PublicUrl;
 use crate::{Console, LocalNode, add_routes, register};
 
 fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
-    let (context, memory) = testing::context(platform::memory::env(1), config::Config::default());
+    let (mut context, memory) =
+        testing::context(platform::memory::env(1), config::Config::default());
+    let cluster = testing::MemoryCluster::default();
+    cluster.nodes.lock()[0].advertised = "http://127.0.0.1:7400".to_owned().into();
+    context.cluster = Arc::new(cluster);
     (start_in(&context, dev_credentials), memory)
 }
 
 fn start_in(context: &ServiceContext, dev_credentials: bool) -> Arc<Console> {
     let mut registry = Registry::default();
     let widgets = widget::register(context, &mut registry, watch::channel(None).1);
-    let node = LocalNode {
-        id: 1,
-        site: "fra".to_owned(),
-        api_address: "10.0.0.1:7400".to_owned(),
-        public_url: "http://127.0.0.1:7400".to_owned(),
-        dev_credentials,
-        control: Box::new(Arc::default),
-    };
+    let node = LocalNode { dev_credentials, control: Box::new(Arc::default) };
     register(context, &mut registry, node, widgets)
 }
 
@@ -43,11 +40,11 @@ async fn send(request: request::Builder) -> Response {
 }
 
 #[tokio::test]
-async fn console_cannot_be_framed_and_connects_only_to_the_cluster() {
+async fn console_cannot_be_framed_and_loads_images_only_from_the_cluster() {
     let page = send(Request::get("/settings/queues")).await;
     assert_eq!(page.status(), StatusCode::OK);
     let policy = page.headers()["content-security-policy"].to_str().unwrap();
-    assert!(policy.contains("connect-src 'self' http://127.0.0.1:7400 http://localhost:7400;"));
+    assert!(policy.contains("connect-src 'self' https: http:;"));
     assert!(policy.contains("img-src 'self' data: blob: http://127.0.0.1:7400 http://localhost"));
     assert!(policy.ends_with("frame-ancestors 'none'"));
     let home = send(Request::get("/")).await;
@@ -180,16 +177,24 @@ async fn rebound_host_name_cannot_use_dev_credentials() {
     assert!(dev.allows_origin("http://localhost:7400", "127.0.0.1:7410"));
 }
 
-#[tokio::test(start_paused = true)]
-async fn public_url_is_published_once_the_quorum_returns() {
+#[tokio::test]
+async fn page_at_the_public_or_a_former_address_may_call_a_site_without_a_quorum() {
     let (console, memory) = start(false);
+    let mut book = AddressBook::default();
+    book.set_public("https://old.example").unwrap();
+    book.set_public("https://support.example").unwrap();
+    book.set_site("fra", "https://fra.example").unwrap();
+    let mut writes = Transaction::default();
+    writes.put(&book);
+    console.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
     memory.groups[0].set_quorum(false);
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(console.info().endpoints[0].url, "http://127.0.0.1:7400");
-    memory.groups[0].set_quorum(true);
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    let published = console.context.store.local_control().get::<PublicUrl>("1");
-    assert_eq!(published.unwrap().unwrap().value.url, "http://127.0.0.1:7400");
+    assert!(console.allows_origin("https://support.example", "fra.example"));
+    assert!(console.allows_origin("https://old.example", "fra.example"));
+    assert!(!console.allows_origin("https://other.example", "fra.example"));
+    let called = Vec::from_iter(console.own_origins());
+    assert_eq!(called, ["https://fra.example", "https://support.example"]);
+    assert_eq!(console.info().public_url, "https://support.example");
+    assert_eq!(console.info().endpoints[0].url, "https://fra.example");
 }
 
 #[tokio::test]

@@ -35,7 +35,10 @@ impl Content {
     }
 
     fn to_immutable_response(&self, request: &HeaderMap) -> Response {
-        (COMMON, [(header::CACHE_CONTROL, IMMUTABLE)], self.to_response(request)).into_response()
+        // After a failover, a page loads its texts from another site.
+        let headers =
+            [(header::CACHE_CONTROL, IMMUTABLE), (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
+        (COMMON, headers, self.to_response(request)).into_response()
     }
 }
 

@@ -9,7 +9,8 @@
 //! | `bundle` | The files' version, and the list of modules that a page preloads. |
 //! | `other_versions` | The files of the versions that other nodes run during an upgrade. |
 //! | `texts` | The parts of the translation catalogs that the pages load. |
-//! | `origins` | The public URLs of the nodes, and the browser origins that may call the API. |
+//! | `origins` | The browser origins that may call the API, and those from which the pages load media. |
+//! | `embed` | The code that adds the widget to a company's pages. |
 //! | `names` | The names that screens show in place of IDs. |
 //! | `editor` | `ConfigEditorService`. |
 //! | `inbox_page` | `InboxPageService`, which combines the reads of the inbox's actions. |
@@ -23,6 +24,7 @@ mod console_test;
 mod editor;
 #[cfg(test)]
 mod editor_test;
+mod embed;
 mod files;
 mod inbox_page;
 mod names;
@@ -33,16 +35,16 @@ mod texts;
 #[cfg(test)]
 mod texts_test;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use service_kit::{PeerHandler, Registry, ServiceContext};
+use service_kit::{PeerHandler, Registry, ServiceContext, SiteAddress};
 use topology::ControlState;
 use types::ids::SiteId;
 use widget::Widgets;
 
 pub use routes::add_routes;
 
-use self::packages::console::store::v1 as stored;
 pub use self::packages::console::v1;
 
 /// The generated messages. The nesting matches the packages, because they refer to those of others.
@@ -53,26 +55,11 @@ mod packages {
 
     pub(crate) mod console {
         service_kit::include_messages!("antiphon.console");
-
-        #[allow(missing_docs, clippy::all, reason = "generated code")]
-        pub(crate) mod store {
-            pub(crate) mod v1 {
-                include!(concat!(env!("OUT_DIR"), "/antiphon.console.store.v1.rs"));
-            }
-        }
     }
 }
 
 /// The node that serves the console.
 pub struct LocalNode {
-    /// The node's ID.
-    pub id: u64,
-    /// The ID of the node's site.
-    pub site: String,
-    /// The advertised `host:port` of the API.
-    pub api_address: String,
-    /// The origin at which browsers reach the node.
-    pub public_url: String,
     /// True if the node accepts the well-known credentials of `antiphon dev`.
     pub dev_credentials: bool,
     /// Returns the state of the node's replica of the control group.
@@ -88,14 +75,13 @@ pub struct Console {
     other_versions: other_versions::OtherVersions,
 }
 
-/// Adds the service to a node, and starts to publish the node's public URL.
+/// Adds the service to a node.
 pub fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     node: LocalNode,
     widgets: Arc<Widgets>,
 ) -> Arc<Console> {
-    tracing::info!(url = node.public_url, "serving the web console");
     service_kit::use_links!(registry, context.links, [channels, people]);
     let console = Arc::new(Console {
         context: context.clone(),
@@ -106,13 +92,12 @@ pub fn register(
     });
     context.peers.serve(other_versions::METHOD, &(console.clone() as Arc<dyn PeerHandler>));
     registry.serve(&v1::SCHEMA, &[declare, inbox_page::declare], console.clone());
-    let publishing = origins::publish(console.clone());
-    context.env.edge.spawn("public URL", publishing).detach();
     console
 }
 
 service_kit::declare_handlers!(|console: &Arc<Console>, request, call| {
     v1::GetConsoleInfoRequest => Ok(console.info()),
+    v1::GetEmbedCodeRequest => Ok(embed::code(&console.context.addresses(), &request.account)),
     v1::ListNamesRequest => names::list(console),
     v1::SetNameRequest => names::set(&console.context.store, request, call).await,
     v1::EditRoutingConfigRequest => {
@@ -131,16 +116,21 @@ impl Console {
             let name = &sites.get(&SiteId::new(site).ok()?)?.display_name;
             (!name.is_empty()).then(|| name.clone())
         };
-        let endpoint = |(site, url): (String, String)| v1::PublicEndpoint {
+        let endpoint = |SiteAddress { site, url, .. }| v1::PublicEndpoint {
             site_name: site_name(&site).unwrap_or_else(|| site.clone()),
             site,
             url,
         };
+        let addresses = self.context.addresses();
+        let mut sites = addresses.sites();
+        let mut seen = BTreeSet::new();
+        sites.retain(|site| seen.insert(site.url.clone()));
         let dev = self.node.dev_credentials;
         let sso_enabled = !self.context.config.borrow().oidc.issuer.is_empty();
         v1::GetConsoleInfoResponse {
-            endpoints: self.public_urls().into_iter().map(endpoint).collect(),
-            site: self.node.site.clone(),
+            endpoints: sites.into_iter().map(endpoint).collect(),
+            public_url: addresses.public().to_owned(),
+            site: self.context.site.clone(),
             sso_enabled,
             // A replica that is still empty cannot tell. `antiphon dev` has a sample admin.
             needs_first_admin: !dev

@@ -73,6 +73,12 @@ fn configured_names(config: &RoutingConfig, state: &ControlState) -> Names {
     for (id, site) in &config.sites {
         names.insert((NameKind::Site, id.to_string()), site.display_name.clone());
     }
+    // Older conversations and tickets have a site's former ID.
+    for (former, present) in &config.former_sites {
+        let site = config.sites.get(present);
+        let name = site.map_or_else(|| present.to_string(), |site| site.display_name.clone());
+        names.insert((NameKind::Site, former.to_string()), name);
+    }
     for (id, agent) in &config.agents {
         names.insert((NameKind::Agent, id.to_string()), agent.display_name.clone());
     }

@@ -151,8 +151,8 @@ fn sandboxed_frame(console: &Console, image_sources: &str, request: &Request) ->
     let headers = [
         (header::CONTENT_SECURITY_POLICY, policy),
         (header::REFERRER_POLICY, "no-referrer".to_owned()),
-        // After a failover, the node that served the console is gone.
-        (header::CACHE_CONTROL, "max-age=86400".to_owned()),
+        // After a failover, the node that served the console is gone. The query has its version.
+        (header::CACHE_CONTROL, "max-age=31536000".to_owned()),
     ];
     let file = console.files.page("mail-frame.html", &[], request.headers());
     (headers, file).into_response()
@@ -206,6 +206,7 @@ fn preloading_page(
 ) -> Response {
     console.files.reload();
     let own = Vec::from_iter(console.own_origins()).join(" ");
+    let sites = console.context.addresses().failover_sources();
     let ancestors = match &embedders {
         Some(embedders) => format!("'self' {own} {}", embedders.join(" ")),
         None => "'none'".to_owned(),
@@ -214,7 +215,7 @@ fn preloading_page(
     let blob = if embedders.is_some() { " blob:" } else { "" };
     let policy = format!(
         "default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; \
-         img-src 'self' data: blob: {own}; connect-src 'self' {own}; frame-src 'self'{blob} {own}; \
+         img-src 'self' data: blob: {own}; connect-src 'self' {sites}; frame-src 'self'{blob} {sites}; \
          media-src 'self' blob: {own}; manifest-src 'self'; base-uri 'none'; \
          form-action 'self'; require-trusted-types-for 'script'; frame-ancestors {}",
         ancestors.trim_end()

@@ -10,6 +10,7 @@ pub static SCHEMAS: &[&Schema] = &[
     &proto_api::v1::SCHEMA,
     &auth::v1::SCHEMA,
     &cluster_keys::v1::SCHEMA,
+    &addresses::v1::SCHEMA,
     &backup::v1::SCHEMA,
     &retention::v1::SCHEMA,
     &audit::v1::SCHEMA,

@@ -208,6 +208,8 @@ pub(crate) struct NodeDeps {
     pub(crate) clock: Arc<ClusterClock>,
     /// The expiry of the API certificate.
     pub(crate) certificate: Arc<bootstrap::api_tls::CertificateExpiry>,
+    /// The API port's certificates, if the node obtains them by ACME.
+    pub(crate) acme_tls: Option<listener::ApiTls>,
     /// The time at which node startup began.
     pub(crate) started: Instant,
     /// The switch that cuts the node off from the network during a drill (a simulated site outage).
@@ -266,7 +268,11 @@ fn services(
     let cells = build_cells(build, &control_sync, &forwarder, &connected_edges);
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
-    let handler = ControlHandler { proposer: proposer.clone(), cells: cells.clone() };
+    let handler = ControlHandler {
+        proposer: proposer.clone(),
+        cells: cells.clone(),
+        site_uses: crate::leaving::site_uses,
+    };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
     let streams = StreamRegistry::new(requests::limits::client_streams(connections));
@@ -392,6 +398,16 @@ fn build_cells(
     })
 }
 
+/// Returns what this node advertises in place of the `configured` address, which may be a name that all
+/// sites share.
+fn own_address(context: &ServiceContext, configured: &str) -> forward::discovery::OwnAddress {
+    let (context, configured) = (context.clone(), configured.to_owned());
+    Arc::new(move || {
+        let own = context.addresses().unshared(&context.site, &configured);
+        own.unwrap_or_else(|| configured.clone())
+    })
+}
+
 fn serve_peers(
     env: &Env,
     listener: Box<dyn Listener>,
@@ -402,8 +418,8 @@ fn serve_peers(
     cluster: &LocalCluster,
 ) -> Server {
     let forwards = ForwardHandler {
+        peer_address: own_address(&keys.context, &advertised.peer),
         keys,
-        peer_address: advertised.peer.clone(),
         forwarder: services.forwarder.clone(),
         connected_edges: services.connected_edges.clone(),
         control: control.state.clone(),
@@ -448,6 +464,7 @@ fn service_context(
         types::ids::NodeId(storage.identity.node_id),
         control.state.clone(),
         inner.forwarder.clone(),
+        config.clone(),
     ));
     let context = ServiceContext {
         env: env.clone(),
@@ -589,19 +606,10 @@ fn client_routes(
 }
 
 /// Returns what the web console needs to know about the node and the cluster.
-fn console_node(
-    build: BuildContext<'_>,
-    config: &Config,
-    addresses: &ListenAddresses,
-    advertised: &AdvertisedAddresses,
-) -> web_console::LocalNode {
-    let BuildContext { storage, control, deps, .. } = build;
+fn console_node(build: BuildContext<'_>) -> web_console::LocalNode {
+    let BuildContext { control, deps, .. } = build;
     let state = control.state.clone();
     web_console::LocalNode {
-        id: storage.identity.node_id,
-        site: storage.identity.site.clone(),
-        api_address: advertised.api.clone(),
-        public_url: config.public_url(addresses.api),
         dev_credentials: deps.mode.dev_credentials,
         control: Box::new(move || state.latest()),
     }
@@ -614,6 +622,7 @@ fn access_control(config: &Config, env: &Env, features: &Services) -> AccessCont
         anonymous: config.anonymous.clone(),
         trusted_proxies: config.proxy.trusted_networks(),
         executor: env.edge.clone(),
+        memory: env.memory,
     }
 }
 
@@ -682,12 +691,11 @@ pub(crate) async fn build_node(
         keys.clone(),
         control.replicas(&inner.cells),
         control.local_storage(env, &storage, &inner.cells, &inner.spool),
-        console_node(build, config, &listeners.addresses, &advertised),
+        console_node(build),
         control.routing_config.clone(),
-        &deps.mode,
+        &deps,
     )
     .await?;
-    cluster.console.set(&features.console);
     let clients =
         serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();
@@ -720,10 +728,10 @@ pub(crate) async fn build_node(
         keys,
         services: context,
         live: deps.live,
-        certificate: deps.certificate,
+        address_service: features.addresses,
     });
     let NodeServices { proposer, control_sync, .. } = inner;
-    spawn_tasks(config, &running, control, clients.aggregator, proposer, control_sync, advertised);
+    spawn_tasks(config, &running, control, clients.aggregator, proposer, control_sync, &advertised);
     Ok(running)
 }
 
@@ -735,7 +743,7 @@ fn spawn_tasks(
     aggregator: Arc<StatusAggregator>,
     proposer: Proposer,
     control_sync: ControlSync,
-    advertised: AdvertisedAddresses,
+    advertised: &AdvertisedAddresses,
 ) {
     let env = &running.services.env;
     let dir = running.services.data_dir.clone();
@@ -847,16 +855,17 @@ fn spawn_site_monitor(
 }
 
 /// Spawns the tasks that find moved peers and announce this node's own addresses.
-fn spawn_discovery(env: &Env, running: &RunningNode, advertised: AdvertisedAddresses) {
+fn spawn_discovery(env: &Env, running: &RunningNode, advertised: &AdvertisedAddresses) {
     let discovery = Discovery {
         forwarder: running.forwarder.clone(),
         control: running.cluster.watch_control(),
         seeds: running.live.subscribe().borrow().cluster.join.clone(),
-        peer_address: advertised.peer.clone(),
+        peer_address: own_address(&running.services, &advertised.peer),
     };
     env.edge.spawn("discovery", discovery.clone().run()).detach();
     let (local_id, stop) = (running.identity.node_id, running.stop.token().clone());
-    let announce = watcher::announce(env.clone(), local_id, advertised, discovery, stop);
+    let api_address = own_address(&running.services, &advertised.api);
+    let announce = watcher::announce(env.clone(), local_id, api_address, discovery, stop);
     env.edge.spawn("announce", announce).detach();
 }
 
@@ -865,7 +874,7 @@ fn spawn_control_watchers(
     env: &Env,
     running: &Arc<RunningNode>,
     control: ControlPlane,
-    advertised: AdvertisedAddresses,
+    advertised: &AdvertisedAddresses,
     control_sync: ControlSync,
     observations: PeerObservations,
 ) {

@@ -161,9 +161,19 @@ impl DevCluster {
         }
     }
 
-    /// Waits until any node fails permanently and returns its error.
+    /// Waits until any node fails permanently and returns its error. A node that an operator has
+    /// removed is only shut down.
     pub async fn failure(&self) -> Arc<NodeError> {
-        let failures = self.nodes.iter().map(|node| Box::pin(node.failure()));
+        let failures = self.nodes.iter().map(|node| {
+            Box::pin(async move {
+                let failure = node.failure().await;
+                if matches!(*failure, NodeError::Removed { .. }) {
+                    node.shutdown().await;
+                    std::future::pending::<()>().await;
+                }
+                failure
+            })
+        });
         select_all(failures).await.0
     }
 

@@ -217,6 +217,7 @@ impl NodeInspector {
     /// from another cell. The response is discarded.
     pub async fn inject_call(&self, call: ForwardCall) {
         let edge = NodeId(self.running.identity.node_id);
+        // tidy: allow(dropped-error) the sender of a duplicate expects no answer
         drop(self.running.forwarder.call_local(edge, call).await);
     }
 

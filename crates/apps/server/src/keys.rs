@@ -55,17 +55,28 @@ impl ConnectedKeys {
 
 #[async_trait]
 impl KeyHost for ConnectedKeys {
-    fn join_token(&self, site: &str, expires_wall_ms: u64) -> String {
-        let tokens = self.keys.join_tokens();
-        tokens.issue(site, expires_wall_ms, &self.context.env.random)
+    fn new_token_id(&self) -> u64 {
+        bootstrap::token::new_id(&self.context.env.random)
+    }
+
+    fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
+        self.keys.join_tokens().encode(site, expires_wall_ms, id)
+    }
+
+    async fn files_to_copy(&self) -> Option<u64> {
+        attachments::files_to_copy(&self.context).await
     }
 
     fn members(&self) -> Vec<Member> {
         let state = self.control.latest();
+        let standby = topology::placement::standby_site(&state).map(|(site, _)| site);
         let members = state.member_nodes().map(|(id, node)| Member {
             id: id.0,
             name: node.name.to_string(),
+            site: node.site.to_string(),
+            peer_address: node.addresses.peer.clone(),
             is_leaving: !node.is_active(),
+            is_standby: standby.as_ref() == Some(&node.site),
         });
         members.collect()
     }
@@ -97,7 +108,14 @@ impl PeerKeys for ConnectedKeys {
         if cluster_keys::active_key(&self.context.store).await? > verified_with {
             return Err(errors::forming("this node's copy of the cluster key"));
         }
-        Ok(())
+        // A first node that rebuilds itself may be configured with the name that all sites share.
+        let addresses = self.context.addresses();
+        for address in [&mut request.api_address, &mut request.peer_address] {
+            if let Some(own) = addresses.unshared(&request.site, address) {
+                *address = own;
+            }
+        }
+        cluster_keys::check_not_revoked(&self.context.store, request.token_id).await
     }
 
     fn welcome(&self, response: &mut JoinResponse, key: &PublicKey) {

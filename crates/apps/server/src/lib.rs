@@ -17,15 +17,15 @@ mod builder;
 #[cfg(test)]
 mod console_reference_test;
 pub mod dev;
-mod disk_tokens;
 mod drain;
 #[cfg(test)]
 mod golden_records_test;
+mod host;
 mod introspect;
 mod keys;
+mod leaving;
 mod local_cluster;
 mod metrics;
-mod missing_files;
 mod placement;
 mod purge;
 #[cfg(test)]
@@ -38,7 +38,6 @@ mod services;
 mod start;
 
 pub use api::edge::check_routing_config_offline;
-pub use backups::{Restored, read_backup_archive, read_backup_cells, restore};
 pub use bootstrap::data_format::check as check_data_format;
 pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
@@ -46,14 +45,15 @@ pub use bootstrap::recover::{
 };
 pub use bootstrap::replace::PEERS_FILE;
 pub use bootstrap::secret::BootstrapSecret;
+pub use bootstrap::site_names::{SITE_NAMES_FILE, renamed_site};
 pub use bootstrap::stored_groups::check_stored_groups;
 pub use bootstrap::token::JoinTokens;
-pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
+pub use bootstrap::two_sites::{TwoSites, wait_until_stopped};
+pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, enroll, init};
 pub use control_state::CONTROL_NAME;
-pub use disk_tokens::{first_recovery_key, recovery_token, setup_token};
+pub use host::memory_shortage;
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use metrics::{reference as metrics_reference, table as metrics_table};
-pub use missing_files::MissingFiles;
 pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;
 pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};

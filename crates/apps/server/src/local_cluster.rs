@@ -7,6 +7,7 @@ use acd::refusal::Refusal as AcdRefusal;
 use bytes::Bytes;
 use cell_handlers::CellLocator as _;
 use cells::shard_map::ControlShardMap;
+use config::Config;
 use control_state::ControlStateWatch;
 use engine_requests::acd_refusal;
 use forward::Forwarder;
@@ -16,11 +17,11 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits::RETRY_BUSY_MS;
 use service_kit::{
-    ClusterNode, ClusterView, Link, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
+    ClusterNode, ClusterView, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
 };
+use tokio::sync::watch;
 use types::ids::{AccountId, NodeId};
 use types::routing_config::{Residency, RoutingConfig};
-use web_console::Console;
 
 /// Distinguishes a service's peer method from the paths of RPCs, which start with a slash.
 const METHOD_PREFIX: &str = "service:";
@@ -31,19 +32,17 @@ pub(crate) struct LocalCluster {
     control: ControlStateWatch,
     forwarder: Forwarder,
     handlers: PeerHandlers,
-    /// Knows the nodes' public URLs, once it has started.
-    pub(crate) console: Link<Console>,
+    config: watch::Receiver<Config>,
 }
 
 impl LocalCluster {
-    pub(crate) fn new(node_id: NodeId, control: ControlStateWatch, forwarder: Forwarder) -> Self {
-        Self {
-            node_id,
-            control,
-            forwarder,
-            handlers: PeerHandlers::default(),
-            console: Link::default(),
-        }
+    pub(crate) fn new(
+        node_id: NodeId,
+        control: ControlStateWatch,
+        forwarder: Forwarder,
+        config: watch::Receiver<Config>,
+    ) -> Self {
+        Self { node_id, control, forwarder, handlers: PeerHandlers::default(), config }
     }
 
     /// Returns the handler of the calls that are addressed to this node: the services' peer methods,
@@ -89,18 +88,31 @@ impl ClusterView for LocalCluster {
         self.control.latest().residencies()
     }
 
+    fn is_retired(&self, site: &str) -> bool {
+        let state = self.control.latest();
+        let known = state.sites.iter().find(|(id, _)| id.as_str() == site);
+        known.is_none_or(|(_, record)| record.retiring_to.is_some())
+    }
+
+    fn recovered_from(&self) -> Option<String> {
+        self.control.latest().recovered_from.as_ref().map(ToString::to_string)
+    }
+
     fn nodes(&self) -> Vec<ClusterNode> {
-        let (state, console) = (self.control.latest(), self.console.get().ok());
+        let state = self.control.latest();
+        let standby = topology::placement::standby_site(&state);
         let members = state.member_nodes().map(|(id, node)| ClusterNode {
             name: node.name.to_string(),
             site: node.site.to_string(),
-            public_url: match &console {
-                Some(console) => console.public_url_of(id, node),
-                None => config::origin_of(&node.addresses.api, false),
-            },
+            advertised: self.config.borrow().origin_at(&node.addresses.api).into(),
             is_reachable: id == self.node_id || self.forwarder.is_connected(id.0),
             is_drained: state.drained(id).is_some(),
             is_leaving: !node.is_active(),
+            role: match &standby {
+                Some((_, holder)) if *holder == id => service_kit::NodeRole::Copy,
+                Some((site, _)) if *site == node.site => service_kit::NodeRole::Spare,
+                _ => service_kit::NodeRole::Regular,
+            },
         });
         let mut nodes: Vec<_> = members.collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));

@@ -14,8 +14,8 @@ use service_kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, Servi
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
+use crate::builder::NodeDeps;
 use crate::purge::LocalStorage;
-use crate::start::RunMode;
 
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
@@ -27,6 +27,7 @@ pub(crate) struct Services {
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
     pub(crate) privacy: Arc<dyn ConversationPrivacy>,
+    pub(crate) addresses: addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
     pub(crate) console: Arc<Console>,
     /// The services' plain HTTP routes.
@@ -35,9 +36,26 @@ pub(crate) struct Services {
     pub(crate) metrics: telemetry::metrics::Registry,
 }
 
-/// Returns true if the node `name` is a member that is not leaving the cluster.
-fn is_staying(host: &dyn KeyHost, name: &str) -> bool {
-    host.members().into_iter().any(|member| member.name == name && !member.is_leaving)
+fn auth_deps(
+    context: &ServiceContext,
+    node: &LocalNode,
+    audit: Arc<dyn AuditLog>,
+    host: Arc<dyn KeyHost>,
+) -> auth::AuthDeps {
+    let name = context.node_name.clone();
+    let is_staying =
+        move || host.members().into_iter().any(|member| member.name == name && !member.is_leaving);
+    auth::AuthDeps {
+        audit,
+        dev_credentials: node.dev_credentials,
+        is_staying: Arc::new(is_staying),
+    }
+}
+
+fn acme_port(deps: &NodeDeps) -> Option<addresses::ApiPort> {
+    let expiry = deps.certificate.clone();
+    let report_life = Box::new(move |life| expiry.serve_renewed(life));
+    Some(addresses::ApiPort { tls: deps.acme_tls.clone()?, report_life })
 }
 
 /// Starts every service, with its workers and timers.
@@ -48,18 +66,14 @@ pub(crate) async fn start(
     storage: Arc<LocalStorage>,
     node: LocalNode,
     routing_config: RoutingConfigWatch,
-    mode: &RunMode,
+    node_deps: &NodeDeps,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
-    let (host, name) = (keys.clone(), context.node_name.clone());
-    let deps = auth::AuthDeps {
-        audit: audit.clone(),
-        dev_credentials: node.dev_credentials,
-        is_staying: Arc::new(move || is_staying(host.as_ref(), &name)),
-    };
+    let deps = auth_deps(context, &node, audit.clone(), keys.clone());
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
+    let addresses = addresses::register(context, &mut registry, acme_port(node_deps)).await?;
     backup::register(context, &mut registry, replicas.clone());
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
@@ -74,7 +88,7 @@ pub(crate) async fn start(
     let mut adapters = channel_mail::factories();
     adapters.extend(channel_messengers::factories());
     adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
-    adapters.extend(mode.adapter.clone());
+    adapters.extend(node_deps.mode.adapter.clone());
     channels::register(context, &mut registry, adapters);
     callbacks::register(context, &mut registry);
     let sip = context.config.borrow().listen.sip();
@@ -98,6 +112,8 @@ pub(crate) async fn start(
     retention::register(context, &mut registry, storage);
     registry.check_links().map_err(NodeError::MissingLink)?;
     service_kit::report_disk_room(context);
+    let unusable_proxy = outbound::proxy::addresses(&context.env.proxy).err();
+    context.problems.set("proxy", unusable_proxy.map(|error| error.to_string()));
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),
@@ -105,6 +121,7 @@ pub(crate) async fn start(
         authenticator,
         audit,
         privacy,
+        addresses,
         console,
         routes: registry.routes,
         runner: Runner::start(context, registry.workers, registry.timers),

@@ -78,7 +78,7 @@ pub(crate) struct RunningNode {
     /// Keeps the API available to the services, which hold only a weak reference.
     pub(crate) _dispatchers: [Arc<dyn service_kit::Dispatcher>; 2],
     pub(crate) live: LiveConfig,
-    pub(crate) certificate: Arc<CertificateExpiry>,
+    pub(crate) address_service: addresses::AddressService,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
 }
@@ -103,19 +103,24 @@ impl Node {
         self.running.readiness_state.is_ready.subscribe()
     }
 
-    /// Waits until the API port has its certificate. Only a first order by ACME takes time.
+    /// Waits until the API port has its certificates. Only a first order by ACME takes time.
     ///
     /// # Errors
     /// Returns why the order has failed. The node keeps trying.
     pub async fn certificate_issued(&self) -> Result<(), String> {
-        self.running.certificate.first_order().await
+        self.running.address_service.certificates_issued().await
+    }
+
+    /// Waits until the node's configured addresses have taken effect, and returns the public address.
+    pub async fn public_address(&self) -> String {
+        self.running.address_service.public_address().await
     }
 
     /// Creates a token with which one node can join at `site`, for harnesses that run several nodes
     /// in one process. It does not expire.
     #[must_use]
     pub fn join_token(&self, site: &str) -> String {
-        self.running.keys.join_token(site, u64::MAX)
+        self.running.keys.join_token(site, u64::MAX, self.running.keys.new_token_id())
     }
 
     /// Returns a watch on the local control state.
@@ -313,11 +318,13 @@ pub(crate) async fn run_with_archive_options(
     }
     let stop = CancellationToken::new();
     let guard = stop.clone().drop_guard();
+    let env = crate::host::prepare(&config, env).await;
     let isolation = NetworkIsolation::new(&env);
     let clock = ClusterClock::load(&env, config.node.data_dir.as_ref()).await;
     let env = Env { clock: clock.clone(), ..isolation.wrap_env(env) };
     let deps = NodeDeps {
         certificate: CertificateExpiry::new(&env),
+        acme_tls: None,
         clock,
         hook: IntakeHookClient::new(&config.intake, &env).await?,
         live: LiveConfig::new(layered, process.settings),
@@ -355,7 +362,7 @@ async fn start(
         listeners.api = deps.isolation.reset_while_isolated(listeners.api);
     }
     let checked = check_directory(config, env, &listeners.advertised).await?;
-    listeners.api =
+    (listeners.api, deps.acme_tls) =
         api_tls::secure(config, env, listeners.api, &deps.clock, &deps.certificate, stop.token())
             .await?;
     let storage = open(config, env, checked, archive).await?;
@@ -367,6 +374,7 @@ async fn start(
     let running = build_node(config, env, listeners, storage, telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
     crate::restart_check::spawn(env, &running, snapshots);
+    crate::leaving::spawn(env, dir.clone(), &running);
     let follow = data_format::follow(env.clone(), dir.clone(), running.cluster.watch_control());
     let follow = running.stop.token().clone().run_until_cancelled_owned(follow);
     env.edge.spawn("data format", follow).detach();
@@ -448,9 +456,11 @@ async fn check_directory(
     let dir = PathBuf::from(&config.node.data_dir);
     let mut data = secret::open_when_cluster_exists(config, env).await?;
     data_format::check(env, &dir).await?;
+    bootstrap::site_names::update_identity(env, &mut data).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {
         Some(identity) => {
+            bootstrap::two_sites::check(env, &dir, &identity).await?;
             join::check_same_cluster(config, env, &identity).await?;
             identity
         }

@@ -65,10 +65,29 @@ pub fn is_loopback_address(text: &str) -> bool {
 
 /// Returns the origin of the address `host:port`, spelled as browsers send it.
 #[must_use]
-pub fn origin_of(address: &str, is_tls: bool) -> String {
+pub(crate) fn origin_of(address: &str, is_tls: bool) -> String {
     let (scheme, default_port) = if is_tls { ("https", ":443") } else { ("http", ":80") };
     let host = address.strip_suffix(default_port).unwrap_or(address);
     format!("{scheme}://{}", host.to_ascii_lowercase())
+}
+
+/// Returns the host of an HTTPS origin, if a public certificate can have that name.
+#[must_use]
+pub fn certifiable_host(origin: &str) -> Option<&str> {
+    let authority = origin.strip_prefix("https://")?;
+    let host = authority.split(':').next().unwrap_or(authority);
+    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
+    let is_address = host.parse::<IpAddr>().is_ok();
+    (host.contains('.') && host.bytes().all(is_name) && !is_address).then_some(host)
+}
+
+/// Like [`parse_origin`], for an address of the cluster. The pages cannot be served below a path, so
+/// dropping one would hide a mistake, and this returns `None` instead.
+#[must_use]
+pub fn parse_root_origin(text: &str) -> Option<String> {
+    let address = text.trim().rsplit("://").next().unwrap_or_default();
+    let has_path = address.trim_end_matches('/').contains(['/', '?', '#']);
+    parse_origin(text).filter(|_| !has_path)
 }
 
 /// Returns the origin of a typed web address, spelled as browsers send it. For example,
@@ -93,6 +112,13 @@ pub fn parse_origin(text: &str) -> Option<String> {
     let origin = url.origin().ascii_serialization();
     let has_credentials = !url.username().is_empty() || url.password().is_some();
     (!has_credentials && crate::is_origin(&origin)).then_some(origin)
+}
+
+/// Returns the host and the port of an origin. An IPv6 address keeps its brackets.
+#[must_use]
+pub fn host_and_port(origin: &str) -> Option<(String, u16)> {
+    let url = url::Url::parse(origin).ok()?;
+    Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
 }
 
 fn localhost_port(text: &str) -> Option<u16> {

@@ -122,8 +122,9 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
 fn check_origins(config: &Config, found: &mut Vec<ConfigProblem>) {
     let allowed = config.cors.allowed_origins.iter();
     let allowed = allowed.map(|origin| ("cors.allowed_origins", origin));
-    let public = Some(("listen.public_url", &config.listen.public_url));
-    for (key, origin) in allowed.chain(public.filter(|(_, url)| !url.is_empty())) {
+    let own =
+        [("cluster.address", &config.cluster.address), ("site.address", &config.site.address)];
+    for (key, origin) in allowed.chain(own.into_iter().filter(|(_, url)| !url.is_empty())) {
         if !is_origin(origin) {
             let message = format!(
                 "\"{origin}\" is not a valid origin; use https://host or https://host:port, \

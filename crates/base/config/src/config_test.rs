@@ -253,10 +253,10 @@ fn typed_addresses_become_origins() {
     {
         assert_eq!(crate::parse_origin(typed), None, "{typed}");
     }
-    let text = "[listen]\npublic_url = \"https://Help.example/\"\n\
+    let text = "[cluster]\naddress = \"https://Help.example/\"\n\
                 [cors]\nallowed_origins = [\"https://shop.example/cart\"]\n";
     let config = LayeredConfig::load(&file(text)).unwrap().config;
-    assert_eq!(config.listen.public_url, "https://help.example");
+    assert_eq!(config.cluster.address, "https://help.example");
     assert_eq!(config.cors.allowed_origins, ["https://shop.example"]);
 }
 
@@ -459,17 +459,17 @@ fn node_recognizes_its_own_addresses() {
 }
 
 #[test]
-fn public_url_defaults_to_the_advertised_address() {
+fn initial_address_defaults_to_the_advertised_address() {
     let mut config = Config::default();
     let bound = "127.0.0.1:4321".parse().unwrap();
-    assert_eq!(config.public_url(bound), "http://127.0.0.1:4321");
+    assert_eq!(config.initial_address(bound), "http://127.0.0.1:4321");
     config.listen.advertise_api = "Fra.example:443".to_owned();
     config.tls.api = "cluster".to_owned();
-    assert_eq!(config.public_url(bound), "https://fra.example");
-    config.listen.public_url = "https://chat.example".to_owned();
-    assert_eq!(config.public_url(bound), "https://chat.example");
+    assert_eq!(config.initial_address(bound), "https://fra.example");
+    config.cluster.address = "https://chat.example".to_owned();
+    assert_eq!(config.initial_address(bound), "https://chat.example");
     assert_eq!(
-        problem_keys(|config| config.listen.public_url = "https://a.example/desk".to_owned()),
-        ["listen.public_url"]
+        problem_keys(|config| config.cluster.address = "https://a.example/desk".to_owned()),
+        ["cluster.address"]
     );
 }

@@ -399,11 +399,12 @@ impl LayerMerger {
 impl Config {
     /// Spells the typed web addresses as browsers do. Invalid ones stay, and `problems` reports them.
     pub fn normalize_origins(&mut self) {
-        // The pages cannot be served below a path, so dropping one would hide a mistake.
-        let public_url = &mut self.listen.public_url;
-        let address = public_url.rsplit("://").next().unwrap_or_default();
-        let has_path = address.trim_end_matches('/').contains('/');
-        for typed in self.cors.allowed_origins.iter_mut().chain((!has_path).then_some(public_url)) {
+        for typed in [&mut self.cluster.address, &mut self.site.address] {
+            if let Some(origin) = crate::parse_root_origin(typed) {
+                *typed = origin;
+            }
+        }
+        for typed in &mut self.cors.allowed_origins {
             if let Some(origin) = crate::parse_origin(typed) {
                 *typed = origin;
             }

@@ -40,7 +40,7 @@ use std::net::{AddrParseError, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-pub use address::{is_loopback_address, origin_of, parse_origin};
+pub use address::{certifiable_host, host_and_port, is_loopback_address, parse_origin, parse_root_origin};
 pub use check::{ConfigProblem, is_origin};
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};
@@ -166,16 +166,30 @@ impl Config {
         self.node.name.clone()
     }
 
-    /// Returns the origin at which browsers reach the node whose API listens on `bound`.
+    /// Returns the origin of a node that advertises the API address `advertised`. All nodes of a cluster
+    /// use TLS, or none does. No proxy stands in front of a loopback or a wildcard address.
     #[must_use]
-    pub fn public_url(&self, bound: SocketAddr) -> String {
-        let listen = &self.listen;
-        let is_tls = self.tls.api_mode() != ApiTlsMode::Plain;
-        match (listen.public_url.as_str(), listen.advertise_api.as_str()) {
-            ("", "") => origin_of(&bound.to_string(), is_tls),
-            ("", advertised) => origin_of(advertised, is_tls || self.tls.api == "proxy"),
-            (url, _) => url.to_owned(),
+    pub fn origin_at(&self, advertised: &str) -> String {
+        let is_bound = advertised.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified());
+        let has_proxy = self.tls.api == "proxy" && !is_bound && !is_loopback_address(advertised);
+        address::origin_of(advertised, has_proxy || self.tls.api_mode() != ApiTlsMode::Plain)
+    }
+
+    /// Returns the origin of this node, whose API listens on `bound`.
+    #[must_use]
+    pub fn api_origin(&self, bound: SocketAddr) -> String {
+        match self.listen.advertise_api.as_str() {
+            "" => self.origin_at(&bound.to_string()),
+            advertised => self.origin_at(advertised),
         }
+    }
+
+    /// Returns the public address of a new cluster whose first node has this configuration.
+    #[must_use]
+    pub fn initial_address(&self, bound: SocketAddr) -> String {
+        let configured = [&self.cluster.address, &self.site.address];
+        let first = configured.into_iter().find(|address| !address.is_empty());
+        first.cloned().unwrap_or_else(|| self.api_origin(bound))
     }
 
     /// Returns the default configuration as commented TOML, as printed by `antiphon config

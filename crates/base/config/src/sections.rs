@@ -12,6 +12,10 @@ crate::keys::declare! {
     cluster: ClusterConfig {
         /// The display name of the cluster, used by `antiphon init`.
         name: String = "default".to_owned();
+        /// The public address that this node gives the cluster, for example
+        /// `https://support.example.com`. It takes effect once, and again when you change it here, so a
+        /// restart does not undo `antiphon cluster address set`.
+        address: String = String::new();
         /// Peer addresses of the nodes to join through when the data directory is empty, for
         /// example `["sha-1.example:7401"]`. A member also uses them to find peers whose addresses
         /// have changed.
@@ -34,6 +38,10 @@ crate::keys::declare! {
         name: String = String::new();
         /// A free-form description of the site's region.
         region: String = String::new();
+        /// The address that this node gives its site, for example `https://fra.example.com`. Like
+        /// `cluster.address`, it takes effect once, and `antiphon site set` changes it. Browsers reach a
+        /// site that has no address at `listen.advertise_api`.
+        address: String = String::new();
     }
 
     /// The node's identity and local data.
@@ -69,17 +77,13 @@ crate::keys::declare! {
         advertise_api: String = String::new();
         /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
         advertise_peer: String = String::new();
-        /// The origin at which browsers reach this node or its site's load balancer, for example
-        /// `https://fra.example.com`. The web console and the chat widget fail over between the
-        /// public URLs of all nodes. Defaults to the advertised API address.
-        public_url: String = String::new();
     }
 
     /// TLS for clients and between nodes.
     tls: TlsConfig {
         /// How the API port is encrypted. `files` uses `cert_file` and `key_file`. `acme` obtains and
-        /// renews a certificate for the host in `listen.advertise_api`, whose port 443 must lead to
-        /// this node. `cluster` uses a certificate from the cluster's CA. `proxy` serves plain text
+        /// renews certificates for the public address and the site's, whose port 443 must lead to the
+        /// cluster. `cluster` uses a certificate from the cluster's CA. `proxy` serves plain text
         /// to a proxy that terminates TLS. `auto` selects `files` if `cert_file` is set, and
         /// otherwise plain text, which is allowed only on a loopback address.
         api: String = "auto".to_owned(), one_of(crate::security::API_TLS_CHOICES);
@@ -166,6 +170,14 @@ crate::keys::declare! {
         control_quota_mib: u32 = 1_024, range(1, 4_096), live();
     }
 
+    /// Connections to external services. The variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name a proxy.
+    outbound: OutboundConfig {
+        /// Whether the proxy refuses connections to internal addresses. If true, the node sends it
+        /// host names instead of the addresses that the node has checked. That suits a proxy that
+        /// allows hosts by name, and a network in which only the proxy can resolve outside names.
+        proxy_checks_addresses: bool = false;
+    }
+
     /// Webhook delivery.
     webhooks: WebhooksConfig {
         /// A PEM file of CA certificates for verifying HTTPS endpoints. If empty, the system's CA
@@ -208,7 +220,7 @@ crate::keys::declare! {
     /// Resource limits.
     limits: LimitsConfig {
         /// The maximum number of concurrent client connections. 0 allows 4,096 for each GiB of the
-        /// memory of the machine or container, and at least 4,096. The node allows fewer if its open
+        /// memory of the machine or container, and at least 2,048. The node allows fewer if its open
         /// file limit is too low. At the maximum, a new connection replaces one that has never made
         /// a call, or else is closed immediately.
         connections: u32 = 0, range(0, 131_072), live();

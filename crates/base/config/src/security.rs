@@ -47,15 +47,6 @@ impl ProxyConfig {
 }
 
 impl Config {
-    /// Returns the DNS name in `listen.advertise_api`, if a public certificate can have that name.
-    #[must_use]
-    pub fn public_host(&self) -> Option<&str> {
-        let (host, _port) = self.listen.advertise_api.rsplit_once(':')?;
-        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
-        let is_address = host.parse::<IpAddr>().is_ok();
-        (host.contains('.') && host.bytes().all(is_name) && !is_address).then_some(host)
-    }
-
     /// Returns true if other machines can reach the API port and no choice about TLS has been made.
     #[must_use]
     pub fn needs_api_tls_choice(&self) -> bool {
@@ -128,7 +119,7 @@ fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "listen.api", message);
     }
     if tls.api_mode() == ApiTlsMode::Acme {
-        if config.public_host().is_none() {
+        if crate::certifiable_host(&config.api_origin(config.listen.api)).is_none() {
             let message = "must have a public DNS name, such as support.example.com:443, if \
                            tls.api is \"acme\"";
             push(found, "listen.advertise_api", message);

@@ -25,8 +25,10 @@ use crate::analysis::{Word, words};
 use crate::files::{BoundedMerges, Files, Unverified};
 use crate::recent::Recent;
 
-/// The smallest buffer that tantivy accepts for an indexing thread is 15 MB.
-const WRITER_BYTES: usize = 32_000_000;
+/// The full size of a writer's buffer.
+pub const WRITER_BYTES: usize = 32_000_000;
+/// The smallest buffer that tantivy accepts.
+const WRITER_BYTES_MIN: usize = 15_000_000;
 /// The words of a query beyond this number are ignored.
 const QUERY_WORDS_MAX: usize = 64;
 /// How much more a match in the title counts than one in the text.
@@ -174,7 +176,16 @@ impl Index {
     /// # Errors
     /// Fails while another writer exists.
     pub fn writer(&self) -> Result<Writer, Error> {
-        let options = IndexWriterOptions::builder().memory_budget_per_thread(WRITER_BYTES);
+        self.writer_within(WRITER_BYTES)
+    }
+
+    /// Like [`Self::writer`], with a buffer of `bytes`, or of 15 MB if that is more.
+    ///
+    /// # Errors
+    /// Fails while another writer exists.
+    pub fn writer_within(&self, bytes: usize) -> Result<Writer, Error> {
+        let bytes = bytes.max(WRITER_BYTES_MIN);
+        let options = IndexWriterOptions::builder().memory_budget_per_thread(bytes);
         let options = options.num_worker_threads(1).num_merge_threads(1).build();
         let writer: IndexWriter = self.index.writer_with_options(options)?;
         writer.set_merge_policy(Box::new(BoundedMerges(self.unverified.clone())));

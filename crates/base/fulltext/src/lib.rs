@@ -22,5 +22,5 @@ mod index;
 mod recent;
 
 pub use analysis::{Word, words};
-pub use index::{Document, Error, Hit, Index, Query, Writer};
+pub use index::{Document, Error, Hit, Index, Query, WRITER_BYTES, Writer};
 pub use recent::Recent;

@@ -1,21 +1,35 @@
 //! Protection against server-side request forgery: the addresses that a connection may have.
 //!
 //! Invariant: a host is checked each time that a connection is made, and the connection uses exactly
-//! the addresses that were checked. Changing a DNS record later (DNS rebinding) achieves nothing.
+//! the addresses that were checked. Changing a DNS record later (DNS rebinding) achieves nothing. A
+//! proxy is given those addresses too, unless the operator has declared that it checks them itself.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::{BoxConn, Listener, Network};
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use url::{Host, Url};
+use futures::future::Either;
+use platform::{BoxConn, Env, Executor, Listener, Network, ProxySettings, Throttle};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use url::Url;
+
+use crate::proxy::{self, Proxy, Scheme};
 
 const URL_BYTES_MAX: usize = 2_048;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A host name that the guard's resolver always refuses.
-const REFUSED_HOST: &str = "refused.invalid";
+/// How long a name that the proxy checks is resolved here. In some networks, no answer ever comes.
+const ADVISORY_RESOLVE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The number of a host's addresses for which the proxy is asked.
+const TUNNELS_MAX: usize = 3;
+/// How long a direct connection may take before the proxy is tried as well.
+const DIRECT_HEAD_START: Duration = Duration::from_secs(1);
+/// How long that connection may take at all. Behind a firewall that drops it, the caller would otherwise
+/// time out without learning what the proxy said.
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The metadata services of Alibaba Cloud and Amazon EC2, which are within private networks.
 const METADATA_V4: Ipv4Addr = Ipv4Addr::new(100, 100, 100, 200);
 const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
@@ -58,7 +72,7 @@ impl AddressPolicy {
         if allow_private_host { Self::Private } else { Self::Public }
     }
 
-    fn check(self, ip: IpAddr) -> Result<(), AddressError> {
+    pub(crate) fn check(self, ip: IpAddr) -> Result<(), AddressError> {
         let is_public = match ip {
             IpAddr::V4(ip) => is_public_v4(ip),
             IpAddr::V6(ip) => is_public_v6(ip),
@@ -80,6 +94,8 @@ pub enum AddressError {
     Malformed(&'static str),
     /// The host name has no address.
     Unresolved,
+    /// The host name has no address here, and the proxy is not trusted to check it.
+    UnresolvedBehindProxy,
     /// The host is private, and the policy is [`AddressPolicy::Public`].
     Private,
     /// The host has an address that no setting can allow.
@@ -91,6 +107,10 @@ impl std::fmt::Display for AddressError {
         f.write_str(match *self {
             Self::Malformed(problem) => problem,
             Self::Unresolved => "has a host name that cannot be resolved",
+            Self::UnresolvedBehindProxy => {
+                "has a host name that the node cannot resolve; if only the proxy can, see \
+                 outbound.proxy_checks_addresses"
+            }
             Self::Private => {
                 "has no public address; an admin can allow a private host in this setting \
                  (--allow-private-host)"
@@ -126,54 +146,138 @@ pub fn parse_url(text: &str) -> Result<Url, AddressError> {
     Ok(url)
 }
 
-/// A network that reaches only the addresses that a policy allows.
+/// A network that reaches only the addresses that a policy allows, directly or through the proxy.
 #[derive(Clone)]
 pub struct Guard {
-    network: Arc<dyn Network>,
-    policy: AddressPolicy,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) policy: AddressPolicy,
+    pub(crate) proxy: Arc<ProxySettings>,
+    pub(crate) executor: Executor,
+    pub(crate) warnings: Arc<Throttle>,
 }
 
 impl Guard {
     /// Creates a guard for a node's network.
-    pub fn new(network: Arc<dyn Network>, policy: AddressPolicy) -> Self {
-        Self { network, policy }
+    pub fn new(env: &Env, policy: AddressPolicy) -> Self {
+        Self {
+            network: env.network.clone(),
+            policy,
+            proxy: env.proxy.clone(),
+            executor: env.edge.clone(),
+            warnings: Arc::default(),
+        }
+    }
+
+    /// Creates the network of a command-line client, which allows every address.
+    ///
+    /// # Panics
+    /// Panics if called outside a Tokio runtime.
+    pub fn for_command_line() -> Self {
+        Self {
+            network: Arc::new(platform::real::Tcp),
+            policy: AddressPolicy::Any,
+            proxy: Arc::new(platform::real::proxy_settings()),
+            executor: Executor::new("client", tokio::runtime::Handle::current()),
+            warnings: Arc::default(),
+        }
     }
 
     /// Checks the current addresses of a host name or an IP address, to refuse a setting early.
     ///
     /// # Errors
-    /// Fails if the host has no allowed address, or if resolving it takes more than 3 seconds.
+    /// Fails if the host has no allowed address, or if resolving it takes more than 3 seconds. A name
+    /// that the proxy resolves needs no address here.
     pub async fn check_host(&self, host: &str) -> Result<(), AddressError> {
         if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
             return self.policy.check(ip);
         }
         let address = format!("{host}:0");
-        let found = tokio::time::timeout(RESOLVE_TIMEOUT, self.lookup(&address)).await;
-        found.unwrap_or(Err(AddressError::Unresolved)).map(drop)
+        let uses_proxy = |scheme| proxy::applies(&self.proxy, scheme, &address);
+        if !uses_proxy(Scheme::Https) && !uses_proxy(Scheme::Http) {
+            let found = timeout(RESOLVE_TIMEOUT, self.lookup(&address)).await;
+            found.unwrap_or(Err(AddressError::Unresolved)).map(drop)
+        } else if self.sends_names() {
+            self.check_name(&address).await
+        } else {
+            self.lookup_for_proxy(&address).await.map(drop)
+        }
     }
 
-    /// Makes an HTTP client connect only to allowed addresses.
-    pub(crate) fn protect(self, builder: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
-        let policy = self.policy;
-        if policy == AddressPolicy::Any {
-            return builder;
+    /// Connects to `address`, which is `host:port`, through the proxy for `scheme` if that applies.
+    ///
+    /// # Errors
+    /// Fails if the address is not allowed or unreachable. The error says if the proxy is the cause.
+    pub async fn connect(&self, scheme: Scheme, address: &str) -> io::Result<BoxConn> {
+        if !proxy::applies(&self.proxy, scheme, address) {
+            return self.connect_directly(address).await;
         }
-        // The client does not ask its resolver about a URL that has an IP address. A request to a
-        // refused one is therefore diverted to a proxy whose name the resolver refuses.
-        let divert = move |url: &Url| {
-            let is_allowed = match url.host() {
-                Some(Host::Domain(_)) => true,
-                Some(Host::Ipv4(ip)) => policy.check(ip.into()).is_ok(),
-                Some(Host::Ipv6(ip)) => policy.check(ip.into()).is_ok(),
-                None => false,
+        let proxy = Proxy::parse(&self.proxy, scheme)?;
+        if self.sends_names() {
+            self.check_name(address).await?;
+            return proxy.tunnel(&*self.network, address).await;
+        }
+        let mut allowed = self.lookup_for_proxy(address).await?;
+        // Many proxies have no IPv6 route.
+        allowed.sort_by_key(SocketAddr::is_ipv6);
+        let mut failure = None;
+        for checked in allowed.iter().take(TUNNELS_MAX).map(SocketAddr::to_string) {
+            let connected = if proxy::applies(&self.proxy, scheme, &checked) {
+                proxy.tunnel(&*self.network, &checked).await
+            } else {
+                self.network.dial(&checked).await
             };
-            (!is_allowed).then(|| format!("http://{REFUSED_HOST}"))
-        };
-        builder.proxy(reqwest::Proxy::custom(divert)).dns_resolver(self)
+            match connected {
+                Ok(connection) => return Ok(connection),
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    let advice = "if it needs host names, see outbound.proxy_checks_addresses";
+                    return Err(io::Error::new(error.kind(), format!("{error}; {advice}")));
+                }
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        Err(failure.unwrap_or_else(|| AddressError::Unresolved.into()))
+    }
+
+    async fn connect_directly(&self, address: &str) -> io::Result<BoxConn> {
+        if self.policy == AddressPolicy::Any {
+            return self.network.dial(address).await;
+        }
+        let mut error = io::Error::from(AddressError::Unresolved);
+        for checked in self.lookup(address).await? {
+            match self.network.dial(&checked.to_string()).await {
+                Ok(connection) => return Ok(connection),
+                Err(failed) => error = failed,
+            }
+        }
+        Err(error)
+    }
+
+    /// Returns true if the proxy is given host names, which it resolves itself.
+    pub(crate) fn sends_names(&self) -> bool {
+        self.policy == AddressPolicy::Any || self.proxy.checks_addresses
+    }
+
+    /// Refuses a name for the proxy if this node can tell that it has no allowed address.
+    pub(crate) async fn check_name(&self, address: &str) -> Result<(), AddressError> {
+        if self.policy == AddressPolicy::Any {
+            return Ok(());
+        }
+        match timeout(ADVISORY_RESOLVE_TIMEOUT, self.lookup(address)).await {
+            Ok(Ok(_) | Err(AddressError::Unresolved)) | Err(_) => Ok(()),
+            Ok(Err(refused)) => Err(refused),
+        }
+    }
+
+    async fn lookup_for_proxy(&self, address: &str) -> Result<Vec<SocketAddr>, AddressError> {
+        match timeout(RESOLVE_TIMEOUT, self.lookup(address)).await {
+            Ok(Err(AddressError::Unresolved)) | Err(_) => Err(AddressError::UnresolvedBehindProxy),
+            Ok(found) => found,
+        }
     }
 
     /// Returns the allowed addresses of `host:port`. Fails if there are none.
-    async fn lookup(&self, address: &str) -> Result<Vec<SocketAddr>, AddressError> {
+    pub(crate) async fn lookup(&self, address: &str) -> Result<Vec<SocketAddr>, AddressError> {
         let found = self.network.resolve(address).await.unwrap_or_default();
         let mut allowed = Vec::new();
         let mut error = AddressError::Unresolved;
@@ -187,40 +291,43 @@ impl Guard {
     }
 }
 
-impl Resolve for Guard {
-    fn resolve(&self, name: Name) -> Resolving {
-        let guard = self.clone();
-        Box::pin(async move {
-            let address = format!("{}:0", name.as_str());
-            let found = match (name.as_str(), guard.policy) {
-                (REFUSED_HOST, AddressPolicy::Public) => Err(AddressError::Private),
-                (REFUSED_HOST, _) => Err(AddressError::Reserved),
-                _ => guard.lookup(&address).await,
-            };
-            match found {
-                Ok(addresses) => Ok(Box::new(addresses.into_iter()) as Addrs),
-                Err(error) => Err(io::Error::from(error).into()),
-            }
-        })
-    }
-}
-
-/// The guarded network, for protocols other than HTTP. It only dials.
+/// The guarded network, for protocols other than HTTP and gRPC, such as IMAP and SMTP. It only dials.
 #[async_trait::async_trait]
 impl Network for Guard {
     async fn listen(&self, _addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Connects directly, and also tries the proxy if that fails or is slow. Many proxies refuse the
+    /// ports of these protocols, and some networks have no other exit.
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
-        let mut error = io::Error::from(AddressError::Unresolved);
-        for address in self.lookup(addr).await? {
-            match self.network.dial(&address.to_string()).await {
-                Ok(connection) => return Ok(connection),
-                Err(failed) => error = failed,
-            }
+        if !proxy::applies(&self.proxy, Scheme::Https, addr) {
+            return self.connect_directly(addr).await;
         }
-        Err(error)
+        let mut errors = BTreeSet::new();
+        let direct_failure = Notify::new();
+        let mut direct = pin!(async {
+            let connected = timeout(DIRECT_TIMEOUT, self.connect_directly(addr)).await;
+            direct_failure.notify_one();
+            connected.map_err(|_| io::Error::other("a direct connection timed out"))?
+        });
+        let mut proxied = pin!(async {
+            let _ = timeout(DIRECT_HEAD_START, direct_failure.notified()).await;
+            self.connect(Scheme::Https, addr).await
+        });
+        let (first, second) = tokio::select! {
+            biased;
+            first = &mut direct => (first, Either::Left(proxied)),
+            first = &mut proxied => (first, Either::Right(direct)),
+        };
+        match first {
+            Ok(connection) => return Ok(connection),
+            Err(error) => errors.insert(error.to_string()),
+        };
+        second.await.map_err(|error| {
+            errors.insert(error.to_string());
+            io::Error::other(Vec::from_iter(errors).join("; "))
+        })
     }
 }
 
@@ -258,13 +365,11 @@ fn is_public_v6(ip: Ipv6Addr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use platform::memory::MemoryNetwork;
-
     use super::*;
 
     async fn check(policy: AddressPolicy, host: &str) -> Result<(), AddressError> {
         let url = parse_url(&format!("http://{host}/")).unwrap();
-        let guard = Guard::new(Arc::new(MemoryNetwork::default()), policy);
+        let guard = Guard::new(&platform::memory::env(1), policy);
         guard.check_host(url.host_str().unwrap()).await
     }
 

@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ERROR_CHARS_MAX: usize = 160;
 
 /// Returns a builder for a client that connects only to the addresses that `policy` allows, follows
-/// no redirects and ignores proxy variables. The caller sets the request timeout.
+/// no redirects and uses the node's proxy. The caller sets the request timeout.
 ///
 /// The client trusts the CA certificates in `ca_file`, or the system's if the name is empty. `key`
 /// is the configuration key that names the file. On a system without CA certificates, the client
@@ -35,10 +35,19 @@ pub async fn client(
     let builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls_config(env, key, ca_file).await?)
         .redirect(reqwest::redirect::Policy::none())
-        .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT)
         .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION")));
-    Ok(Guard::new(env.network.clone(), policy).protect(builder))
+    Ok(Guard::new(env, policy).protect(builder))
+}
+
+/// Returns a builder for a client of the command line, which uses the proxy of its environment.
+///
+/// # Panics
+/// Panics if called outside a Tokio runtime.
+pub fn command_line_client() -> reqwest::ClientBuilder {
+    // This fails only if a provider is installed already.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    Guard::for_command_line().protect(reqwest::Client::builder())
 }
 
 /// A service's clients for addresses from the API, which are created on first use.

@@ -3,23 +3,32 @@
 //! Connections are opened lazily through the node's network abstraction. With TLS, the server's
 //! certificate must be signed by a trusted CA. The trace exporter and the intake hook use
 //! these connections.
+//!
+//! Every connection is opened by an [`address_guard::Guard`], which also decides whether it uses the
+//! [`proxy`]. Nodes reach each other without this crate, and therefore never through the proxy.
 
 pub mod address_guard;
 mod ca_roots;
 pub mod http;
+pub mod proxy;
+#[cfg(test)]
+mod proxy_test;
+mod relay;
 pub mod s3;
 pub mod signing;
 pub mod web_push;
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tonic::Status;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Uri};
 
-use platform::{Env, Network};
+use platform::Env;
+
+use crate::address_guard::{AddressPolicy, Guard};
+use crate::proxy::Scheme;
 
 /// Maximum depth to which an error's source chain is followed.
 const MAX_SOURCE_DEPTH: usize = 8;
@@ -44,11 +53,23 @@ impl ExternalService<'_> {
         self.address.starts_with("https://")
     }
 
-    /// Builds a connector for the service.
+    /// Builds a connector for a service whose address is in the node's configuration.
     ///
     /// # Errors
     /// Fails if the address is invalid or the CA certificates cannot be read.
     pub async fn connector(&self, env: &Env) -> io::Result<ServiceConnector> {
+        self.guarded_connector(env, AddressPolicy::Any).await
+    }
+
+    /// Builds a connector that reaches only the addresses that `policy` allows.
+    ///
+    /// # Errors
+    /// See [`Self::connector`].
+    pub async fn guarded_connector(
+        &self,
+        env: &Env,
+        policy: AddressPolicy,
+    ) -> io::Result<ServiceConnector> {
         let endpoint = Endpoint::from_shared(self.address.to_owned());
         let endpoint = endpoint.map_err(io::Error::other)?;
         let endpoint = if self.is_encrypted() {
@@ -65,7 +86,8 @@ impl ExternalService<'_> {
         };
         Ok(ServiceConnector {
             endpoint: endpoint.connect_timeout(self.connect_timeout),
-            network: env.network.clone(),
+            guard: Guard::new(env, policy),
+            scheme: Scheme::of(self.address),
         })
     }
 }
@@ -73,19 +95,21 @@ impl ExternalService<'_> {
 /// Creates connections to one external service.
 pub struct ServiceConnector {
     endpoint: Endpoint,
-    network: Arc<dyn Network>,
+    guard: Guard,
+    scheme: Scheme,
 }
 
 impl ServiceConnector {
     /// Creates a new channel that connects on first use and reconnects after a failure.
     pub fn connection(&self) -> Channel {
-        let network = self.network.clone();
+        let guard = self.guard.clone();
+        let scheme = self.scheme;
         let connector = tower::service_fn(move |uri: Uri| {
-            let network = network.clone();
+            let guard = guard.clone();
             async move {
                 // Configuration validation guarantees that the address includes a port.
                 let address = uri.authority().map_or("", |authority| authority.as_str());
-                network.dial(address).await.map(TokioIo::new)
+                guard.connect(scheme, address).await.map(TokioIo::new)
             }
         });
         self.endpoint.connect_with_connector_lazy(connector)

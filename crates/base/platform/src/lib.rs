@@ -16,11 +16,13 @@ mod executor;
 pub mod index;
 mod lock;
 pub mod mailbox;
+mod memory_budget;
 mod network;
 mod opaque;
 pub mod panics;
 mod peer;
 mod preamble;
+mod proxy_settings;
 mod random;
 mod supervise;
 mod throttle;
@@ -42,10 +44,12 @@ pub use disk::{
 };
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use lock::YieldingRwLock;
+pub use memory_budget::MemoryBudget;
 pub use network::{BoxConn, Conn, Listener, Network};
 pub use opaque::Opaque;
 pub use peer::{PeerIdentity, PeerSecurity, PublicKey, secure_dialed};
 pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
+pub use proxy_settings::ProxySettings;
 pub use random::Random;
 pub use supervise::supervise;
 pub use throttle::Throttle;
@@ -74,12 +78,16 @@ pub struct Env {
     pub disk_reads: Compute,
     /// The network, for listening and dialing.
     pub network: Arc<dyn Network>,
+    /// The proxy for connections to external services. [`Self::network`] never uses it.
+    pub proxy: Arc<ProxySettings>,
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// Opens the indexes over the node's files.
     pub indexes: Arc<dyn index::IndexFactory>,
     /// The process's resource usage and limits.
     pub usage: Arc<dyn ResourceUsage>,
+    /// The memory from which the sizes of caches and buffers follow.
+    pub memory: MemoryBudget,
     /// Creates spans for traced requests. Disabled unless the node exports traces.
     pub tracer: Tracer,
 }

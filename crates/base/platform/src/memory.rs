@@ -26,7 +26,7 @@ pub use network::MemoryNetwork;
 pub use overlay::{MEMORY_ROOT, OverlayDisk};
 pub use usage::ConstantUsage;
 
-use crate::{Compute, Env, Executor, Random, TimerClock, Tracer};
+use crate::{Compute, Env, Executor, MemoryBudget, Random, TimerClock, Tracer};
 
 /// Creates an environment for tests.
 ///
@@ -48,6 +48,8 @@ pub fn env(seed: u64) -> Env {
         disk: Arc::new(MemoryDisk::default()),
         indexes: Arc::new(MemoryIndexes),
         usage: Arc::new(ConstantUsage),
+        memory: MemoryBudget::default(),
+        proxy: Arc::default(),
         tracer: Tracer::default(),
         timer_clock: TimerClock::default(),
     }

@@ -19,7 +19,9 @@ pub use tcp::Tcp;
 pub use usage::{ProcessUsage, raise_open_file_limit};
 
 use crate::index::IndexFactory;
-use crate::{Compute, Env, Executor, Random, TimerClock, Tracer, WallClock};
+use crate::{
+    Compute, Env, Executor, MemoryBudget, ProxySettings, Random, TimerClock, Tracer, WallClock,
+};
 
 /// The number of reads of records that can wait for the disk at the same time.
 const DISK_READ_THREADS: usize = 8;
@@ -34,6 +36,12 @@ impl WallClock for SystemClock {
         let since = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
+}
+
+/// Reads the proxy variables of this process.
+#[allow(clippy::disallowed_methods, reason = "by convention, the environment names the proxy")]
+pub fn proxy_settings() -> ProxySettings {
+    ProxySettings::from_variables(|name| std::env::var(name).ok())
 }
 
 /// The thread counts of a production node. Each is at least one.
@@ -83,9 +91,11 @@ impl Env {
             compute: Compute::threads(threads.compute)?,
             disk_reads: Compute::threads(DISK_READ_THREADS)?,
             network: Arc::new(Tcp),
+            proxy: Arc::new(proxy_settings()),
             disk: Arc::new(RealDisk::start()?),
             indexes,
             usage: Arc::new(ProcessUsage::current()),
+            memory: MemoryBudget::of(&ProcessUsage::current()),
             tracer: Tracer::default(),
             timer_clock: TimerClock::with_aligned_polls(),
         };

@@ -6,6 +6,12 @@
 //!
 //! They are not `tracing` spans, which cannot be backdated and would share one exporter among all
 //! the nodes of a process. Log events are therefore never attached to a span.
+//!
+//! A future can have a [`current`] trace, so that the code that it calls needs no argument for it.
+//! It does not extend to spawned tasks.
+//!
+//! Invariant: a trace is sampled once, where a request or a message enters the cluster. Everything
+//! else only continues a trace, so sampling never leaves a fragment.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,6 +25,7 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue};
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
 use crate::{Env, Random};
 
@@ -32,6 +39,45 @@ pub const LOG_CONTEXT_TARGET: &str = "log_context";
 /// Maximum age of a Raft log entry whose application is traced with an `apply` span. Older entries
 /// are being replayed and were already traced when first applied.
 pub const APPLY_SPAN_MAX_AGE_MS: u64 = 60_000;
+
+tokio::task_local! {
+    static CURRENT: Option<(Tracer, TraceContext)>;
+}
+
+/// Returns the trace of the running future, with its innermost span.
+pub fn current() -> Option<TraceContext> {
+    CURRENT.try_with(|current| Some(current.as_ref()?.1)).ok()?
+}
+
+/// Starts a span within the [`current`] trace, if there is one.
+pub fn start_child(name: &str, kind: SpanKind) -> Option<ActiveSpan> {
+    let (tracer, parent) = CURRENT.try_with(Clone::clone).ok()??;
+    tracer.start_child_span(parent, name, kind)
+}
+
+/// Runs `work` with `span` as its [`current`] span. Without a span, it keeps the caller's.
+pub fn in_span<F: Future>(
+    span: Option<&ActiveSpan>,
+    work: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    let inner = match span {
+        Some(span) => Some((Tracer(Some(span.shared.clone())), span.trace())),
+        None => CURRENT.try_with(Clone::clone).ok().flatten(),
+    };
+    with_current(inner, work)
+}
+
+/// This is no `async fn`, which would keep a second copy of `work`.
+fn with_current<F: Future>(
+    inner: Option<(Tracer, TraceContext)>,
+    work: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    let log_span = match &inner {
+        Some((_, trace)) if current().is_none_or(|outer| outer.id != trace.id) => trace.log_span(),
+        _ => tracing::Span::none(),
+    };
+    CURRENT.scope(inner, work).instrument(log_span)
+}
 
 /// The trace ID and span ID that are propagated with a request. Only sampled requests have one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,6 +219,15 @@ impl Tracer {
         }
     }
 
+    /// Runs `work` with `trace` as its [`current`] trace, even if this node records no spans.
+    pub fn in_trace<F: Future>(
+        &self,
+        trace: Option<TraceContext>,
+        work: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        with_current(trace.map(|trace| (self.clone(), trace)), work)
+    }
+
     /// Starts a child span of `trace`. Returns `None` if tracing is disabled.
     pub fn start_child_span(
         &self,
@@ -196,21 +251,24 @@ impl Tracer {
         Some(shared.root(started_at, name, kind))
     }
 
-    /// Starts the span for applying a log entry, as a new trace that links to `cause`.
-    ///
-    /// `wall_ms` is the proposer's wall clock time. Returns `None` for old entries, so replaying
-    /// the log does not trace them again.
+    /// Returns true if this node traces a log entry that was proposed at `wall_ms`. It skips old
+    /// entries, so that replaying the log does not trace them again.
+    pub fn traces_entry(&self, wall_ms: u64) -> bool {
+        self.0.as_ref().is_some_and(|shared| {
+            let now_ms = shared.unix_time_at(Instant::now()).as_millis();
+            now_ms <= u128::from(wall_ms.saturating_add(APPLY_SPAN_MAX_AGE_MS))
+        })
+    }
+
+    /// Starts the span for applying a log entry, as a new trace that links to `cause`. Returns `None`
+    /// unless this node [traces the entry](Self::traces_entry).
     pub fn start_apply_span(
         &self,
         cause: TraceContext,
         started_at: Instant,
         wall_ms: u64,
     ) -> Option<ActiveSpan> {
-        let shared = self.0.as_ref()?;
-        let now_ms = shared.unix_time_at(started_at).as_millis();
-        if u128::from(wall_ms.saturating_add(APPLY_SPAN_MAX_AGE_MS)) < now_ms {
-            return None;
-        }
+        let shared = self.0.as_ref().filter(|_| self.traces_entry(wall_ms))?;
         let span = SpanBuilder::from_name("apply")
             .with_kind(SpanKind::Consumer)
             .with_links(vec![Link::with_context(cause.span_context())]);

@@ -30,9 +30,9 @@ pub use ring::LogRing;
 
 /// The filter for the in-memory buffer of recent lines, independent of the configured level.
 /// Libraries are limited to errors, because openraft alone would evict everything else within
-/// minutes.
-const RECENT_LOG_FILTER: &str =
-    "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,sled=error";
+/// minutes. So would the lines for each message and each refused call.
+const RECENT_LOG_FILTER: &str = "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,\
+    sled=error,messages=warn,calls=warn";
 
 /// The error returned when a log filter is invalid or cannot be applied.
 #[derive(Debug, thiserror::Error)]

@@ -140,6 +140,8 @@ pub struct GuestTls {
     config: Arc<ClientConfig>,
     /// The CA that the peer must belong to, and the time at which to check its certificate.
     expected: Option<(Fingerprint, u64)>,
+    /// The key that the peer must hold.
+    peer_key: Option<PublicKey>,
 }
 
 impl GuestTls {
@@ -151,6 +153,7 @@ impl GuestTls {
         Ok(Self {
             config: client_config(Some((vec![key.self_signed()?], key)))?,
             expected: Some((authority, now_ms)),
+            peer_key: None,
         })
     }
 
@@ -159,7 +162,15 @@ impl GuestTls {
     /// # Errors
     /// Fails if TLS 1.3 is unavailable.
     pub fn anonymous() -> io::Result<Self> {
-        Ok(Self { config: client_config(None)?, expected: None })
+        Ok(Self { config: client_config(None)?, expected: None, peer_key: None })
+    }
+
+    /// Accepts only the holder of `key`, whatever cluster it belongs to.
+    ///
+    /// # Errors
+    /// Fails if TLS 1.3 is unavailable.
+    pub fn to_holder_of(key: PublicKey) -> io::Result<Self> {
+        Ok(Self { peer_key: Some(key), ..Self::anonymous()? })
     }
 }
 
@@ -169,6 +180,10 @@ impl PeerSecurity for GuestTls {
         let stream = connect(Arc::clone(&self.config), conn).await?;
         if let Some((authority, now_ms)) = &self.expected {
             Claim::verify(peer_chain(&stream), authority, *now_ms)?;
+        }
+        let found = peer_chain(&stream).first().and_then(public_key);
+        if self.peer_key.is_some_and(|key| found != Some(key)) {
+            return Err(refused("the peer holds another key"));
         }
         Ok(Box::new(TlsConn { stream, member: None }))
     }

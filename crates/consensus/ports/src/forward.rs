@@ -205,7 +205,8 @@ impl StreamResponse {
             forward_stream_response::Response::AgentSession(work) => {
                 work.response.as_ref().map_or(0, agent_response_bytes)
             }
-            forward_stream_response::Response::RemoteWork(_) => 0,
+            forward_stream_response::Response::RemoteWork(_)
+            | forward_stream_response::Response::Traceparent(_) => 0,
         };
         ENVELOPE_BYTES + texts
     }

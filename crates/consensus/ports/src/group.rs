@@ -179,6 +179,19 @@ pub trait Group<R>: Send + Sync + 'static {
     /// See [`ProposeError`]. The entry can still commit only after `OutcomeUnknown`.
     async fn propose(&self, term: u64, payload: Bytes) -> Result<Committed<R>, ProposeError>;
 
+    /// Like [`Self::propose`], but while the disks are full, the entry may use the log's last
+    /// preallocated space. This is for the few small writes that let an operator act.
+    ///
+    /// # Errors
+    /// See [`Self::propose`].
+    async fn propose_in_reserve(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<R>, ProposeError> {
+        self.propose(term, payload).await
+    }
+
     /// Waits until this replica has applied every write acknowledged before the call (ReadIndex),
     /// and returns the applied index.
     ///

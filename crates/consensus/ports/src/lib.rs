@@ -10,6 +10,7 @@
 //! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
 
 mod archive;
+mod causes;
 mod forward;
 mod group;
 mod hook;
@@ -23,6 +24,7 @@ pub use archive::{
     ARCHIVE_PAGE_MAX, Archive, ArchiveCursor, ArchiveError, ArchiveFilter, ArchivePage,
     ArchiveQuery, NoArchive,
 };
+pub use causes::{Causes, Effect};
 pub use forward::{
     CallResult, ClientStream, ClusterAdmin, ClusterInfo, Dispatcher, LeaderClient, NodeAdmin,
     OpenedStream, RequestStream, ResponseStream, StreamRequest, StreamResponse, TracedRequest,

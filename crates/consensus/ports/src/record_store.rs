@@ -8,6 +8,8 @@ use proto_api::v1::Refusal;
 use records::{Query, QueryResult, ReadError, Records, Txn, TxnResult};
 use tokio::sync::watch;
 
+use crate::Causes;
+
 /// Reads and writes the record store of any Raft group. Group 0 is the control group, and any other
 /// number is a cell.
 #[async_trait::async_trait]
@@ -73,6 +75,11 @@ pub trait RecordReplica: Send + Sync + 'static {
     /// Returns true if there is a [`Self::leader_term`].
     fn is_leader(&self) -> bool {
         self.leader_term().is_some()
+    }
+
+    /// Returns the traces behind the recent events and records. Only a cell keeps them.
+    fn causes(&self) -> Arc<Causes> {
+        Arc::default()
     }
 }
 

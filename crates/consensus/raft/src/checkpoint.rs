@@ -149,7 +149,7 @@ impl Replica {
                 return Ok(false);
             }
             self.shared.wait_for_disk(ReadConsumer::StateMachine, io::Error::other(error)).await?;
-            // If this fails, so does the next read.
+            // tidy: allow(dropped-error) if this fails, so does the next read
             drop(self.refresh_table().await);
         }
     }
@@ -189,6 +189,7 @@ pub(crate) async fn run_upkeep(
             scrub_from.clear();
             scrub_at = Instant::now();
         } else if table.has_failed() {
+            // tidy: allow(dropped-error) the failure is known, and the next round tries again
             drop(refresh(&raft, &shared).await);
         } else if Instant::now() >= scrub_at {
             let start = scrub_from.clone();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// Maps node IDs to peer addresses (`host:port`) and tracks cluster membership. Clones share the
 /// same data.
@@ -19,6 +20,8 @@ pub struct Directory {
     /// which cannot be updated while the control group has no quorum.
     discovered: Arc<RwLock<BTreeMap<u64, String>>>,
     members: Arc<watch::Sender<Option<Members>>>,
+    /// Canceled when a peer says that this node was removed.
+    pub(crate) own_removal: CancellationToken,
 }
 
 /// The cluster membership as last known to this node. IDs are allocated in increasing order and
@@ -120,6 +123,12 @@ impl Directory {
     /// Subscribes to membership changes.
     pub(crate) fn watch_members(&self) -> watch::Receiver<Option<Members>> {
         self.members.subscribe()
+    }
+
+    /// Waits until this node, whose ID is `own`, learns that it was removed. It usually hears that
+    /// from a peer, because replication to it ends with the entry that removes it.
+    pub async fn wait_for_own_removal(&self, own: u64) {
+        self.own_removal.run_until_cancelled(self.wait_until_removed(own)).await;
     }
 
     /// Waits until `node` is known to have been removed.

@@ -108,7 +108,7 @@ async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport
         }
         campaigned_after = last_contact;
         end_lease(&raft, profile).await;
-        // An error means that openraft has stopped, so no election is needed.
+        // tidy: allow(dropped-error) openraft has stopped, so no election is needed
         let _ = raft.trigger().elect(true).await;
     }
 }
@@ -126,7 +126,7 @@ pub(crate) async fn end_lease(raft: &RaftInstance, profile: Profile) {
     let leader = vote.leader_id.node_id;
     if profile.has_short_lease() && leader != local_id {
         let transfer = TransferLeaderRequest::new(vote, leader, None);
-        // An error means that openraft has stopped, which the caller's next call reports.
+        // tidy: allow(dropped-error) openraft has stopped, which the next call reports
         let _ = raft.handle_transfer_leader(transfer).await;
     }
 }

@@ -442,7 +442,7 @@ impl RunningGroup {
         self.host.transport.unregister_group(self.group.0);
         self.shared.begin_shutdown();
         self.repairs.cancel();
-        // A join error only means that openraft's core task had already exited.
+        // tidy: allow(dropped-error) openraft's core task has already exited
         let _ = self.raft.shutdown().await;
     }
 
@@ -512,10 +512,11 @@ fn read_stopped(error: &Fatal<Types>) -> ReadError {
     ReadError::Stopped { reason: error.to_string() }
 }
 
-#[async_trait]
-impl Group<AnyReply> for RunningGroup {
-    async fn propose(
+impl RunningGroup {
+    /// Proposes an entry, unless `lacks_space`.
+    async fn propose_unless(
         &self,
+        lacks_space: bool,
         term: u64,
         payload: Bytes,
     ) -> Result<Committed<AnyReply>, ProposeError> {
@@ -528,7 +529,7 @@ impl Group<AnyReply> for RunningGroup {
                 limit: COMMAND_BYTES_MAX as u64,
             });
         }
-        if self.maintenance.is_blocked_by_full_disk() {
+        if lacks_space {
             return Err(ProposeError::DiskFull);
         }
         let permit = Arc::clone(&self.proposals).try_acquire_owned();
@@ -562,6 +563,25 @@ impl Group<AnyReply> for RunningGroup {
             }
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
+    }
+}
+
+#[async_trait]
+impl Group<AnyReply> for RunningGroup {
+    async fn propose(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<AnyReply>, ProposeError> {
+        self.propose_unless(self.maintenance.is_blocked_by_full_disk(), term, payload).await
+    }
+
+    async fn propose_in_reserve(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<AnyReply>, ProposeError> {
+        self.propose_unless(self.maintenance.is_reserve_used_up(), term, payload).await
     }
 
     async fn linearize(&self) -> Result<u64, ReadError> {
@@ -706,6 +726,14 @@ impl<M> fmt::Debug for GroupHandle<M> {
     }
 }
 
+fn downcast<R: 'static>(committed: Committed<AnyReply>) -> Committed<R> {
+    let reply = committed.reply.downcast();
+    Committed {
+        index: committed.index,
+        reply: *reply.expect("the group was started with this state machine type"),
+    }
+}
+
 #[async_trait]
 impl<M: StateMachine> Group<M::Reply> for GroupHandle<M> {
     async fn propose(
@@ -713,12 +741,15 @@ impl<M: StateMachine> Group<M::Reply> for GroupHandle<M> {
         term: u64,
         payload: Bytes,
     ) -> Result<Committed<M::Reply>, ProposeError> {
-        let committed = self.running.propose(term, payload).await?;
-        let reply = committed.reply.downcast();
-        Ok(Committed {
-            index: committed.index,
-            reply: *reply.expect("the group was started with this state machine type"),
-        })
+        self.running.propose(term, payload).await.map(downcast)
+    }
+
+    async fn propose_in_reserve(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<Committed<M::Reply>, ProposeError> {
+        self.running.propose_in_reserve(term, payload).await.map(downcast)
     }
 
     async fn linearize(&self) -> Result<u64, ReadError> {
@@ -919,6 +950,7 @@ impl RunningGroup {
         };
         // A timeout is not an error: voters that are still behind are filtered out below.
         let wait = self.raft.wait(Some(profile.election_max() * 3 / 4));
+        // tidy: allow(dropped-error) voters that are still behind are filtered out below
         let _ = wait.metrics(all_caught_up, "voters have caught up").await;
         caught_up_nodes(responsive(&self.raft_metrics()), last_index)
     }

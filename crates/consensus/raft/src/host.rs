@@ -59,6 +59,12 @@ impl Host {
         }
     }
 
+    /// Returns the directory of the peers.
+    #[must_use]
+    pub fn directory(&self) -> &Directory {
+        &self.transport.directory
+    }
+
     /// Returns the timing profile that the groups use.
     #[must_use]
     pub fn profile(&self) -> Profile {

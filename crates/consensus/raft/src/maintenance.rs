@@ -42,8 +42,8 @@ const HALTED_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 /// copy.
 const RELOCATED_BYTES_MAX: usize = 4 << 20;
 /// The memory of unmerged records at which a checkpoint is due, unless the routing state that it
-/// must also write is larger.
-const UNMERGED_BYTES_MAX: u64 = 48 << 20;
+/// must also write is larger. It shrinks with the node's memory.
+const UNMERGED_BYTES_MAX: usize = 48 << 20;
 /// The thresholds for each snapshot are lowered by up to this percentage, at random, so that the
 /// replicas of a group do not take theirs at the same moment.
 const EARLY_PERCENT_MAX: u64 = 30;
@@ -367,6 +367,16 @@ impl GroupMaintenance {
             || (self.shared.blocked_by_full_disk.load(Ordering::Relaxed) && self.is_disk_full())
     }
 
+    /// Returns true if even a proposal that may use the log's reserve would block.
+    pub(crate) fn is_reserve_used_up(&self) -> bool {
+        self.is_blocked_by_full_disk() && self.context.log.is_reserve_used_up()
+    }
+
+    /// Returns the memory of unmerged records at which a checkpoint is due.
+    fn unmerged_bytes_max(&self) -> u64 {
+        self.transport.env.memory.scale(UNMERGED_BYTES_MAX) as u64
+    }
+
     fn is_disk_full(&self) -> bool {
         matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. })
     }
@@ -396,7 +406,7 @@ impl GroupMaintenance {
         };
         let group = &*self.context.name;
         tracing::warn!(group, to, reason, "transferring leadership");
-        // An error means that openraft has stopped, so this node is no longer the leader anyway.
+        // tidy: allow(dropped-error) openraft has stopped, so this node no longer leads
         let _ = self.raft.trigger().transfer_leader(to).await;
         true
     }
@@ -409,7 +419,8 @@ impl GroupMaintenance {
             return;
         }
         snapshots.early_percent = None;
-        let is_urgent = self.shared.unmerged_bytes.load(Ordering::Relaxed) > UNMERGED_BYTES_MAX / 2;
+        let is_urgent =
+            self.shared.unmerged_bytes.load(Ordering::Relaxed) > self.unmerged_bytes_max() / 2;
         snapshots.not_before = (!is_urgent).then_some(now + SNAPSHOT_RETRY);
         let maintenance = self.clone();
         let taking = async move {
@@ -428,7 +439,7 @@ impl GroupMaintenance {
         let unmerged = self.shared.unmerged_bytes.load(Ordering::Relaxed);
         let last = self.shared.snapshot_bytes.load(Ordering::Relaxed);
         since > self.snapshot_log_bytes.max(2 * last) / 100 * percent
-            || unmerged > UNMERGED_BYTES_MAX.max(last) / 100 * percent
+            || unmerged > self.unmerged_bytes_max().max(last) / 100 * percent
             || (self.pins_old_segments() && !self.is_log_held())
     }
 

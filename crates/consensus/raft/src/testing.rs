@@ -264,6 +264,7 @@ impl Cluster {
         node.group.shutdown().await;
         node.server.abort();
         // The port is released once the task has exited.
+        // tidy: allow(dropped-error) the task was aborted
         let _ = node.server.await;
     }
 

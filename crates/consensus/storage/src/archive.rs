@@ -165,7 +165,7 @@ impl Archive {
     pub async fn close(&self) {
         let (reply, closed) = oneshot::channel();
         if self.requests.send(ArchiveRequest::Close(reply)).await.is_ok() {
-            // An error means that the task has already ended.
+            // tidy: allow(dropped-error) the task has already ended
             let _ = closed.await;
         }
     }

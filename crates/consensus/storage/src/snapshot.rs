@@ -153,7 +153,12 @@ impl SnapshotStore {
             writing: Mutex::default(),
             finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
-            table_disk: TableDisk { disk: env.disk.clone(), pool, is_read_only: false },
+            table_disk: TableDisk {
+                disk: env.disk.clone(),
+                pool,
+                is_read_only: false,
+                memory: env.memory,
+            },
             tables: tokio::sync::Mutex::default(),
         };
         // A killed process may have renamed a snapshot without syncing the directory.
@@ -169,6 +174,7 @@ impl SnapshotStore {
                 disk: disk.clone(),
                 pool: Compute::inline(),
                 is_read_only: true,
+                memory: platform::MemoryBudget::SMALLEST,
             },
             tables: tokio::sync::Mutex::default(),
             disk,

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use mutants::mutant;
 use parking_lot::Mutex;
-use platform::{BlockingFile, Compute, CreateMode, Disk, DiskQueue, OpenFileOptions};
+use platform::{BlockingFile, Compute, CreateMode, Disk, DiskQueue, MemoryBudget, OpenFileOptions};
 use records::{ReadError, Row, Sealed};
 use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 
@@ -38,7 +38,7 @@ type RowWriter<'a> = redb::Table<'a, Raw, Raw>;
 const ROWS: TableDefinition<Raw, Raw> = TableDefinition::new("rows");
 /// The row that holds the revision. It sorts last, so an incomplete copy of a table has none.
 const REVISION_KEY: &[u8] = &[u8::MAX];
-/// The size of each table's page cache. The operating system caches the rest.
+/// The full size of each table's page cache. The operating system caches the rest.
 const CACHE_BYTES: usize = 64 << 20;
 /// An import commits durably after this many chunks, because redb keeps a list of the pages that are
 /// not durable in memory.
@@ -53,6 +53,7 @@ pub(crate) struct TableDisk {
     /// Runs everything but lookups.
     pub(crate) pool: Compute,
     pub(crate) is_read_only: bool,
+    pub(crate) memory: MemoryBudget,
 }
 
 /// The records of one replica. Cheap to clone.
@@ -269,7 +270,8 @@ impl TableFile {
         let health = Arc::new(FileHealth::default());
         *self.health.lock() = health.clone();
         let file = PageFile::new(self.file.clone(), health.clone(), self.disk.is_read_only);
-        let database = Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(file);
+        let cache_bytes = self.disk.memory.scale(CACHE_BYTES);
+        let database = Database::builder().set_cache_size(cache_bytes).create_with_backend(file);
         let database = database.inspect_err(|_| health.is_closed.store(true, Relaxed))?;
         Ok(current.insert(Arc::new(Opened { database, health })).clone())
     }

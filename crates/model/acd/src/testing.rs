@@ -131,6 +131,7 @@ pub fn test_config() -> RoutingConfig {
     };
     RoutingConfig {
         tenant: TenantId::new("default").unwrap(),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::from([(site("fra"), site_config)]),
         skills: BTreeMap::new(),
         languages: BTreeMap::new(),

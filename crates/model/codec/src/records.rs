@@ -52,6 +52,8 @@ pub fn txn_to_wire(txn: &Txn) -> pb::Txn {
         trim_feed_through: txn.trim_feed_through,
         redacted_events: txn.redacted_events.clone(),
         quota_bytes: txn.quota_bytes,
+        uses_reserve: txn.uses_reserve,
+        traces: txn.traces.clone(),
     }
 }
 
@@ -71,6 +73,8 @@ pub fn txn(stored: &pb::Txn) -> Result<Txn, CodecError> {
         trim_feed_through: stored.trim_feed_through,
         redacted_events: stored.redacted_events.clone(),
         quota_bytes: stored.quota_bytes,
+        uses_reserve: stored.uses_reserve,
+        traces: stored.traces.clone(),
     })
 }
 

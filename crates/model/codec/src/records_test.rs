@@ -52,6 +52,8 @@ fn transaction_and_its_results_round_trip() {
         trim_feed_through: 6,
         redacted_events: vec![8],
         quota_bytes: 7,
+        uses_reserve: true,
+        traces: [("a".to_owned(), "00-ab-cd-01".to_owned())].into(),
     };
     assert_eq!(decode_txn(&encode_txn(&txn)).unwrap(), txn);
     let committed = |earlier_response| TxnCommitted { revision: 8, earlier_response };

@@ -12,7 +12,9 @@ mod metadata;
 mod nesting;
 mod queues;
 mod reader;
+mod rename;
 mod render;
+mod retire;
 mod sections;
 mod values;
 
@@ -27,7 +29,9 @@ use reader::TomlReader;
 
 pub use diff::{DifferenceKind, KeyDifference, SectionDifference, differences};
 pub use nesting::check_nesting;
+pub use rename::with_site_renamed;
 pub use render::render;
+pub use retire::without_site;
 pub use values::format_duration;
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ enum Progress {
 
 #[derive(Debug, Clone)]
 enum Step {
-    Apply(Txn),
+    Apply(Box<Txn>),
     Checkpoint(Progress),
     Crash,
 }
@@ -160,7 +160,7 @@ fn step() -> impl Strategy<Value = Step> {
     use Progress::{Merged, Rebased, Sealed, SnapshotWritten};
     let progress = prop::sample::select(vec![Sealed, SnapshotWritten, Merged, Rebased, Rebased]);
     prop_oneof![
-        6 => txn().prop_map(Step::Apply),
+        6 => txn().prop_map(|txn| Step::Apply(Box::new(txn))),
         2 => progress.prop_map(Step::Checkpoint),
         1 => Just(Step::Crash),
     ]

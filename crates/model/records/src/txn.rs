@@ -1,6 +1,6 @@
 //! Transactions, their results, and the checks that need no state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -49,6 +49,12 @@ pub struct Txn {
     /// The size that the store may grow to. The proposer takes it from its configuration, so that
     /// every replica applies the same limit.
     pub quota_bytes: u64,
+    /// True if the control group accepts the transaction while the disks are full. The state machine
+    /// never reads it.
+    pub uses_reserve: bool,
+    /// The W3C `traceparent` of each traced write, by the ID of a record or the subject of an event.
+    /// The store never reads it. One transaction can serve several traces.
+    pub traces: BTreeMap<String, String>,
 }
 
 /// The result of a committed transaction.

@@ -52,6 +52,10 @@ pub enum ControlCommand {
     RetireNode(DecommissionNode),
     /// Permanently moves a site's votes and cells to replacement nodes or to another site.
     ReplaceSite(ReplaceSite),
+    /// Starts to retire a site: its nodes are decommissioned, and another site takes over its cells.
+    RetireSite(RetireSite),
+    /// Completes the retirement of a site. Proposed by the control group's leader. Idempotent.
+    ForgetSite(SiteId),
     /// Removes a node that is no longer a voter in any cell. Its ID is never reused. The control
     /// group's leader proposes this to complete a decommission.
     RemoveNode(RemoveNode),
@@ -304,6 +308,19 @@ pub struct ReplaceSite {
     pub nodes: BTreeSet<NodeId>,
     /// The site that takes over. A different site becomes the new home of the cells. If it equals
     /// `site`, the site's remaining nodes take over.
+    pub successor: SiteId,
+}
+
+/// A request to remove a site from the cluster, and to keep its data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetireSite {
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The operator who made the request.
+    pub by: StaffId,
+    /// The site to retire. Its nodes do not have to be running, and it need not have any.
+    pub site: SiteId,
+    /// The site that takes over its cells, channel accounts and agents.
     pub successor: SiteId,
 }
 

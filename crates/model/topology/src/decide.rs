@@ -48,6 +48,8 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
             super::decommission::decide(topology, decommission)
         }
         ControlCommand::ReplaceSite(replace) => super::replace::decide(topology, replace),
+        ControlCommand::RetireSite(retire) => super::retire::decide(topology, retire),
+        ControlCommand::ForgetSite(site) => super::retire::forget(topology, site),
         ControlCommand::RemoveNode(remove) => decide_remove(topology, remove),
         ControlCommand::CreateCell(create) => decide_create_cell(topology, create),
         ControlCommand::PlaceCell(placement) => decide_place_cell(topology, placement),
@@ -162,6 +164,12 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
     let has_used_token = |node: &NodeRecord| node.credential.token_id == token_id;
     if token_id != 0 && topology.nodes.values().any(has_used_token) {
         return Err(ControlRefusal::JoinTokenUsed);
+    }
+    if let Some((site, _)) = topology.retiring_site().filter(|(site, _)| **site == join.site.site) {
+        return Err(ControlRefusal::SiteRetiring { site: site.clone() });
+    }
+    if let Some(to) = topology.renamed_site(&join.site.site) {
+        return Err(ControlRefusal::SiteRenamed { site: join.site.site.clone(), to: to.clone() });
     }
     check_profile(cluster, join.profile)?;
     check_node(&join.site, &join.addresses, &join.software_version)?;
@@ -325,6 +333,8 @@ fn decide_apply_routing_config(
     topology: &ControlState,
     apply: &ApplyRoutingConfig,
 ) -> ControlDecision {
+    let config = topology.with_former_sites(&apply.config);
+    let apply = &ApplyRoutingConfig { config, ..apply.clone() };
     let fingerprint = Fingerprint::default().number(apply.expected.0).finish();
     let request = IdempotentRequest {
         scope: RequestScope::RoutingConfig,
@@ -343,7 +353,8 @@ fn decide_apply_routing_config(
         let outcome = ControlOutcome::RoutingConfigApplied { version: current, unchanged: true };
         return Ok(request.record_outcome(topology, outcome, None));
     }
-    if let Some(fault) = topology.replacement_errors(&apply.config).first() {
+    let renamed = topology.with_renames(&apply.config.former_sites)?;
+    if let Some(fault) = renamed.replacement_errors(&apply.config).first() {
         let fault = fault.to_string();
         return Err(ControlRefusal::ConfigViolatesResidency { fault });
     }

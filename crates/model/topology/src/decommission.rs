@@ -5,9 +5,7 @@
 
 use super::command::DecommissionNode;
 use super::decide::{ControlDecision, IdempotentRequest, member_node};
-use super::placement::{
-    VOTING_SITES_MIN, can_replace, cells_of_node, control_voters, desired_members,
-};
+use super::placement::{can_replace, cells_of_node, desired_members, sole_voter};
 use super::reply::{ControlEvent, ControlOutcome, ControlRefusal, RequestScope};
 use super::residency::check_sites;
 use super::state::{CellRecord, ControlState, DecommissionRecord};
@@ -85,11 +83,9 @@ pub(super) fn check_voters_remain(
     if let Some(found) = after.nodes.get_mut(&node) {
         found.decommissioning = Some(decommissioning.clone());
     }
-    // The oldest node is the only voter until there are three sites.
-    let oldest = topology.member_nodes().map(|(id, _)| id).next();
-    let control_ok = match control_voters(topology).len() {
-        ..VOTING_SITES_MIN => Some(node) != oldest,
-        _ => control_voters(&after).len() >= VOTING_SITES_MIN,
+    let control_ok = match sole_voter(topology) {
+        Some(voter) => voter != node,
+        None => sole_voter(&after).is_none(),
     };
     let lacks_replacement = |(id, _): &(&CellId, &CellRecord)| {
         let mut members = desired_members(&after, **id).into_values();
@@ -99,13 +95,18 @@ pub(super) fn check_voters_remain(
         let group = "control".to_owned();
         return Err(ControlRefusal::NoSuccessor { node, group });
     }
-    let Some((id, cell)) = after.cells.iter().find(lacks_replacement) else {
-        return Ok(());
-    };
-    let (group, residency) = (cell.name.clone(), topology.residency_of(*id));
-    Err(if residency.is_anywhere() {
+    match after.cells.iter().find(lacks_replacement) {
+        Some((id, _)) => Err(no_successor(topology, node, *id)),
+        None => Ok(()),
+    }
+}
+
+/// Returns the refusal for a voter of a cell that no other node can replace.
+pub(super) fn no_successor(topology: &ControlState, node: NodeId, cell: CellId) -> ControlRefusal {
+    let (group, residency) = (topology.cell_name(cell), topology.residency_of(cell));
+    if residency.is_anywhere() {
         ControlRefusal::NoSuccessor { node, group }
     } else {
         ControlRefusal::NoSuccessorWithinResidency { node, cell: group, residency }
-    })
+    }
 }

@@ -21,9 +21,11 @@ pub mod layout;
 pub mod leadership;
 pub mod lineage;
 pub mod placement;
+mod rename;
 mod replace;
 pub mod reply;
 pub mod residency;
+pub mod retire;
 pub mod rtt;
 pub mod sites;
 pub mod state;
@@ -52,9 +54,13 @@ mod lineage_test;
 #[cfg(test)]
 mod reachability_test;
 #[cfg(test)]
+mod rename_test;
+#[cfg(test)]
 mod replace_test;
 #[cfg(test)]
 mod residency_test;
+#[cfg(test)]
+mod retire_test;
 #[cfg(test)]
 mod secondary_voters_test;
 #[cfg(test)]

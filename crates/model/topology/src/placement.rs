@@ -29,17 +29,18 @@ pub const CONTROL_VOTERS_MAX: usize = 5;
 /// this log.
 ///
 /// The number of sites is odd. The oldest sites are preferred, and sites that should not vote come
-/// last. As an exception, two sites give two voters, because with a single voter the loss of its
-/// site would lose everything.
+/// last. With fewer than three sites, there is only the [`sole_voter`].
 pub fn control_voters(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
+    if let Some(voter) = sole_voter(topology) {
+        return alone(topology, voter);
+    }
     let mut oldest: Vec<(bool, NodeId, &SiteId)> = oldest_of_each_site(topology)
         .into_iter()
         .map(|(site, node)| (!topology.is_voting_site(site), node, site))
         .collect();
     oldest.sort();
     let keep = match oldest.len() {
-        0..=3 => oldest.len(),
-        4 => 3,
+        ..CONTROL_VOTERS_MAX => VOTING_SITES_MIN,
         _ => CONTROL_VOTERS_MAX,
     };
     oldest
@@ -50,6 +51,43 @@ pub fn control_voters(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
             (site.clone(), substitute(topology, site, voter).unwrap_or(voter))
         })
         .collect()
+}
+
+/// Returns the only voter of every group while there are fewer than three sites: the node that a
+/// retirement has chosen, or else the oldest. A second voter would only add a way to lose the quorum.
+pub fn sole_voter(topology: &ControlState) -> Option<NodeId> {
+    let sites = oldest_of_each_site(topology);
+    if sites.len() >= VOTING_SITES_MIN {
+        return None;
+    }
+    let is_active = |id: &NodeId| topology.nodes.get(id).is_some_and(NodeRecord::is_active);
+    topology.named_sole_voter.filter(is_active).or_else(|| sites.into_values().min())
+}
+
+fn alone(topology: &ControlState, voter: NodeId) -> BTreeMap<SiteId, NodeId> {
+    topology.nodes.get(&voter).map(|node| (node.site.clone(), voter)).into_iter().collect()
+}
+
+/// Returns the second site of a serving cluster that has exactly two, with the node that holds its
+/// copy of the data.
+pub fn standby_site(topology: &ControlState) -> Option<(SiteId, NodeId)> {
+    let voter = topology.nodes.get(&sole_voter(topology)?)?;
+    topology.cells.values().find(|cell| cell.running)?;
+    candidate_members(topology).into_iter().find(|(site, _)| *site != voter.site)
+}
+
+/// Returns the nodes that should replicate a cell without a vote. While the cell cannot have voters
+/// at three sites, each other site that its residency allows has such a copy.
+///
+/// A copy is on the node that would vote for its site, so it becomes a voter without a transfer.
+pub fn desired_copies(topology: &ControlState, id: CellId) -> BTreeSet<NodeId> {
+    let voters = desired_members(topology, id);
+    if voters.is_empty() || voters.len() >= VOTING_SITES_MIN {
+        return BTreeSet::new();
+    }
+    let mut copies = allowed_candidates(topology, &topology.residency_of(id));
+    copies.retain(|site, _| !voters.contains_key(site));
+    copies.into_values().collect()
 }
 
 /// Returns the node that votes in place of one that has long been unavailable (absent): the oldest
@@ -147,13 +185,25 @@ fn nearest_sites(
     nearest_sites.map(|(site, node)| (site.clone(), *node)).collect()
 }
 
-/// Returns true if the node should host a replica of the cell, because it is a voter or is to
-/// become one.
+/// Returns true if the node should host a replica of the cell, because it is a voter, is to
+/// become one, or holds a copy.
 pub fn should_host_replica(topology: &ControlState, id: CellId, node: NodeId) -> bool {
     let Some(cell) = topology.cells.get(&id) else {
         return false;
     };
-    cell.is_voter(node) || (cell.running && desired_voters(topology, id).contains(&node))
+    let is_wanted = || {
+        desired_voters(topology, id).contains(&node) || desired_copies(topology, id).contains(&node)
+    };
+    cell.is_voter(node) || (cell.running && is_wanted())
+}
+
+/// Returns true if the node's replica of the cell may serve reads and recover the cell: it is a
+/// voter, or it follows a cell that has only one. That includes a copy on its way to a vote.
+pub fn has_replica(topology: &ControlState, id: CellId, node: NodeId) -> bool {
+    topology.cells.get(&id).is_some_and(|cell| {
+        cell.is_voter(node)
+            || (cell.members.len() < VOTING_SITES_MIN && should_host_replica(topology, id, node))
+    })
 }
 
 /// Returns all desired voters of a cell.
@@ -264,6 +314,10 @@ pub fn desired_members(topology: &ControlState, id: CellId) -> BTreeMap<SiteId, 
     let Some(cell) = topology.cells.get(&id) else {
         return BTreeMap::new();
     };
+    // Only a retirement takes votes away without replacing them.
+    if let Some(voter) = topology.named_sole_voter.and_then(|_| sole_voter(topology)) {
+        return alone(topology, voter);
+    }
     let residency = topology.residency_of(id);
     let arranged = match topology.layouts.voter_sites().get(&id) {
         Some(sites) => members_at(topology, cell, sites, &residency),

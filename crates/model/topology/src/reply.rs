@@ -115,6 +115,17 @@ pub enum ControlEvent {
         /// The new home site.
         to: SiteId,
     },
+    /// The retirement of a site started.
+    SiteRetiring {
+        /// The site that is retired.
+        site: SiteId,
+        /// The site that takes over.
+        successor: SiteId,
+        /// The record that each node of the site gets.
+        decommissioning: DecommissionRecord,
+    },
+    /// The retirement of a site ended, and its record was deleted.
+    SiteForgotten(SiteId),
     /// A node was removed from the cluster.
     NodeRemoved {
         /// The ID of the node.
@@ -289,6 +300,12 @@ pub enum ControlRefusal {
         /// The site that was to be replaced.
         site: SiteId,
     },
+    /// No node can join a site that is being retired, and no other site can be retired meanwhile.
+    #[error("site {site} is being retired; wait until that has finished")]
+    SiteRetiring {
+        /// The site that is being retired.
+        site: SiteId,
+    },
     /// The successor site has no available node.
     #[error("site {site} has no available node to take over")]
     NoAvailableNode {
@@ -324,6 +341,24 @@ pub enum ControlRefusal {
     SiteNotFound {
         /// The unknown site ID.
         site: SiteId,
+    },
+    /// A node tried to join with a site's former ID.
+    #[error("site {site} was renamed to {to}; create a join token for {to}")]
+    SiteRenamed {
+        /// The former ID.
+        site: SiteId,
+        /// The present ID.
+        to: SiteId,
+    },
+    /// The site cannot have this new ID.
+    #[error("site {site} cannot be renamed to {to}: {reason}")]
+    SiteNotRenamable {
+        /// The present ID.
+        site: SiteId,
+        /// The requested ID.
+        to: SiteId,
+        /// Why not.
+        reason: &'static str,
     },
     /// The cell does not exist.
     #[error("cell c{cell} does not exist")]

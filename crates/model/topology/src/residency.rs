@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::placement::{VOTING_SITES_MIN, candidate_members};
+use super::placement::{VOTING_SITES_MIN, candidate_members, desired_copies};
 use super::reply::ControlRefusal;
 use super::state::{CellRecord, ControlState};
 use super::validate::{RoutingKeyPath, RoutingValidationError, ValidationProblem};
@@ -81,6 +81,16 @@ impl ControlState {
                 });
             }
         }
+        for site in config.sites.keys() {
+            errors.extend(self.renamed_site(site).map(|to| RoutingValidationError {
+                suggestion: Some(to.to_string()),
+                path: RoutingKeyPath::keys(["site", site.as_str()]),
+                problem: ValidationProblem::SiteRenamed {
+                    site: site.to_string(),
+                    to: to.to_string(),
+                },
+            }));
+        }
         errors
     }
 
@@ -104,7 +114,9 @@ impl ControlState {
                 let cell = self.cells.get(id);
                 let members = cell.into_iter().flat_map(|cell| cell.members.keys());
                 let staged = self.layouts.voter_sites().get(id).filter(|_| cell.is_some());
-                let sites = members.chain(staged.into_iter().flatten());
+                let copies = desired_copies(self, *id).into_iter();
+                let copies = copies.filter_map(|node| Some(&self.nodes.get(&node)?.site));
+                let sites = members.chain(staged.into_iter().flatten()).chain(copies);
                 sites.map(move |site| (*id, site))
             });
             let mut outside = votes.filter(|(_, site)| !found.residency.allows(site));

@@ -135,7 +135,7 @@ fn config_violated_by_current_voters_is_refused_until_they_move() {
     bench.submit(apply("p1", 0, small_config())).expect("the account is unrestricted");
     let faults = bench.control.state().residency_violations(&restricted_config());
     let reported: Vec<String> = faults.iter().map(ToString::to_string).collect();
-    let fault = "channel_account.web-de.residency: cell main stores this channel account's data but has a voter at \
+    let fault = "channel_account.web-de.residency: cell main stores this channel account's data but has a replica at \
      iad: run `antiphon cluster layout assign main --site fra --site dub --site muc` and `antiphon cluster layout \
      apply`, then retry after the cell has moved";
     assert_eq!(reported, [fault]);

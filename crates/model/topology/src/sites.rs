@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::placement::control_voters;
+use super::placement::{control_voters, sole_voter};
 use super::state::{ControlState, SiteRecord};
 use types::ids::{CellTime, NodeId, SiteId};
 
@@ -81,7 +81,8 @@ impl FailbackTimer {
 /// The nodes that each site can reach, including its own. Sites that did not respond are omitted.
 pub type Reachability = BTreeMap<SiteId, BTreeSet<NodeId>>;
 
-/// Returns the observed health of each site, or `None` unless a majority of sites reported.
+/// Returns the observed health of each site, or `None` unless a majority of sites reported. The
+/// site of a sole voter is a majority by itself.
 pub fn assess_sites(
     topology: &ControlState,
     reachability: &Reachability,
@@ -91,7 +92,9 @@ pub fn assess_sites(
         nodes.entry(&node.site).or_default().insert(id);
     }
     let reporting = reachability.keys().filter(|site| nodes.contains_key(site)).count();
-    if reporting * 2 <= nodes.len() {
+    let voter = sole_voter(topology).and_then(|id| topology.nodes.get(&id));
+    let voter_reports = voter.is_some_and(|voter| reachability.contains_key(&voter.site));
+    if reporting * 2 <= nodes.len() && !voter_reports {
         return None;
     }
     let observed = nodes.iter().map(|(site, nodes)| {

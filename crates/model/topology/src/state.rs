@@ -80,6 +80,8 @@ pub struct SiteRecord {
     pub drained: Option<DrainRecord>,
     /// The measured round-trip times to other sites, in milliseconds.
     pub rtt_ms: SiteRtts,
+    /// The site that takes over, while this one is being retired.
+    pub retiring_to: Option<SiteId>,
 }
 
 /// The details of a drain. A drained node or site leads no Raft groups and serves no clients.
@@ -199,6 +201,9 @@ pub struct ControlState {
     pub wall_ms: u64,
     /// The cluster's identity and settings, or `None` before it is bootstrapped.
     pub cluster: Option<ClusterRecord>,
+    /// The cluster that this one continues after a recovery. A restored cluster has none, because its
+    /// original may still be running.
+    pub recovered_from: Option<ClusterId>,
     /// The newest state machine version that the cluster may use. It starts as the version of the
     /// first node, and rises only when an operator finalizes an upgrade.
     pub cluster_version: MachineVersion,
@@ -208,6 +213,9 @@ pub struct ControlState {
     pub next_node: NodeId,
     /// The ID to assign to the next cell.
     pub next_cell: CellId,
+    /// The node that a retirement has chosen as the only voter while there are fewer than three
+    /// sites. See [`sole_voter`](crate::placement::sole_voter).
+    pub named_sole_voter: Option<NodeId>,
     /// All sites, by ID.
     pub sites: BTreeMap<SiteId, SiteRecord>,
     /// All nodes by ID, including the retained records of removed nodes.
@@ -271,6 +279,13 @@ impl ControlState {
         known.map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
+    pub(super) fn place_cell(&mut self, placed: &super::command::PlaceCell) {
+        if let Some(cell) = self.cells.get_mut(&placed.cell) {
+            cell.members.clone_from(&placed.members);
+            cell.secondary_voters.clone_from(&placed.secondary_voters);
+        }
+    }
+
     /// Returns the version of the active routing configuration, or 0 if there is none.
     pub fn routing_config_version(&self) -> RoutingConfigVersion {
         self.routing_configs.last().map_or(RoutingConfigVersion(0), |stored| stored.version)
@@ -284,10 +299,12 @@ impl Default for ControlState {
             now: CellTime(0),
             wall_ms: 0,
             cluster: None,
+            recovered_from: None,
             cluster_version: FIRST_VERSION,
             era: Era::default(),
             next_node: FIRST_NODE,
             next_cell: FIRST_CELL,
+            named_sole_voter: None,
             sites: BTreeMap::new(),
             nodes: BTreeMap::new(),
             cells: BTreeMap::new(),
@@ -416,6 +433,7 @@ impl ControlStateMachine {
             node: id,
             surviving_cells: restored_cells,
         });
+        self.state.recovered_from = None;
         self.state.record_account_cells(self.state.routing_config_version());
         id
     }
@@ -461,14 +479,13 @@ impl ControlStateMachine {
                 }
             }
             ControlEvent::HomeMoved { from, to } => control.move_home(from, to),
+            ControlEvent::SiteRetiring { site, successor, decommissioning } => {
+                control.begin_retirement(site, successor, decommissioning);
+            }
+            ControlEvent::SiteForgotten(site) => control.forget_site(site),
             ControlEvent::NodeRemoved { node } => self.remove_node(*node),
             ControlEvent::CellCreated { id, cell } => self.create_cell(*id, cell),
-            ControlEvent::CellPlaced(placed) => {
-                if let Some(cell) = control.cells.get_mut(&placed.cell) {
-                    cell.members.clone_from(&placed.members);
-                    cell.secondary_voters.clone_from(&placed.secondary_voters);
-                }
-            }
+            ControlEvent::CellPlaced(placed) => control.place_cell(placed),
             ControlEvent::CellStarted { cell } => {
                 if let Some(cell) = control.cells.get_mut(cell) {
                     cell.running = true;
@@ -519,6 +536,7 @@ impl ControlStateMachine {
             failover: SiteFailover::Inactive,
             drained: None,
             rtt_ms: SiteRtts::new(),
+            retiring_to: None,
         };
         state.sites.entry(site.site.clone()).or_insert(record);
         state.buckets.add_region(&site.site);
@@ -532,6 +550,9 @@ impl ControlStateMachine {
     fn apply_routing_config(&mut self, stored: &Arc<StoredRoutingConfig>) {
         let state = &mut self.state;
         let before = state.clone();
+        for (former, present) in &stored.config.former_sites {
+            state.rename_site(former, present);
+        }
         state.routing_configs.push(stored.clone());
         let surplus = state.routing_configs.len().saturating_sub(CONFIG_VERSIONS_RETAINED);
         state.routing_configs.drain(..surplus);
@@ -552,7 +573,8 @@ impl ControlStateMachine {
         }
         let state = &mut self.state;
         if let Some(cluster) = &mut state.cluster {
-            cluster.id = force_new_cluster.cluster.clone();
+            let former = std::mem::replace(&mut cluster.id, force_new_cluster.cluster.clone());
+            state.recovered_from = Some(former);
         }
         let Some(node) = state.nodes.get_mut(&force_new_cluster.node) else {
             return;
@@ -565,7 +587,9 @@ impl ControlStateMachine {
         }
         for site in state.sites.values_mut() {
             (site.failover, site.drained) = (SiteFailover::Inactive, None);
+            site.retiring_to = None;
         }
+        state.named_sole_voter = None;
         state.layouts =
             LayoutHistory { last_version: state.layouts.last_version, ..LayoutHistory::default() };
         let mut lost: BTreeSet<CellId> = state.cells.keys().copied().collect();
@@ -587,7 +611,9 @@ impl ControlStateMachine {
     }
 
     fn set_site_state(&mut self, id: &SiteId, state: SiteState) {
-        let is_out_of_service = self.state.is_site_out_of_service(id);
+        // With a sole voter, no other site has anything that could fail over.
+        let has_no_roles = self.state.is_site_out_of_service(id)
+            || super::placement::sole_voter(&self.state).is_some();
         let (now, wall_ms) = (self.state.now, self.state.wall_ms);
         let Some(site) = self.state.sites.get_mut(id) else {
             return;
@@ -598,7 +624,7 @@ impl ControlStateMachine {
             SiteState::ExtendedOutage if site.failover != SiteFailover::Inactive => {
                 SiteFailover::Votes
             }
-            SiteState::Down if !is_out_of_service => SiteFailover::Leadership,
+            SiteState::Down if !has_no_roles => SiteFailover::Leadership,
             _ => SiteFailover::Inactive,
         };
         site.failover = site.failover.max(lost);

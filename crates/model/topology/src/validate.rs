@@ -146,6 +146,14 @@ pub enum ValidationProblem {
         /// The ID of the queue.
         queue: String,
     },
+    /// The configuration defines a site by its former ID.
+    #[error("site {site} was renamed to {to}; use the new ID")]
+    SiteRenamed {
+        /// The former ID.
+        site: String,
+        /// The present ID.
+        to: String,
+    },
     /// An overflow step would exclude agents who were eligible before it.
     #[error(
         "an overflow step can only relax requirements, but this one adds or tightens a requirement"
@@ -299,7 +307,7 @@ pub enum ValidationProblem {
         site: String,
     },
     /// A cell that stores the account's data has a voter outside the residency restriction.
-    #[error("cell {cell} stores this channel account's data but has a voter at {site}: {next}")]
+    #[error("cell {cell} stores this channel account's data but has a replica at {site}: {next}")]
     VoterOutsideResidency {
         /// The name of the cell.
         cell: String,

@@ -57,6 +57,7 @@ pub(super) fn small_config() -> RoutingConfig {
     };
     RoutingConfig {
         tenant: TenantId::new("default").expect("well formed"),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::from([(
             site,
             SiteRoutingConfig {

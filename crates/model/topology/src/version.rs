@@ -7,7 +7,7 @@
 
 use super::command::ControlCommand;
 use super::state::{ControlState, NodeRecord};
-use types::ids::{MachineVersion, NodeId, NodeName};
+use types::ids::{MachineVersion, NodeId, NodeName, SiteId};
 use types::version::{FIRST_VERSION, NO_VERSION};
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
@@ -46,6 +46,8 @@ impl ControlCommand {
             | Self::MoveAgents(_)
             | Self::SetSiteState { .. }
             | Self::ReplaceSite(_)
+            | Self::RetireSite(_)
+            | Self::ForgetSite(_)
             | Self::GiveUpCell(_)
             | Self::SetNodeAbsent { .. }
             | Self::RecordSiteRtts { .. } => FIRST_VERSION,
@@ -54,10 +56,11 @@ impl ControlCommand {
 
     /// Returns true if this command decommissions `node`. Such a node is exempt from the check,
     /// because a dead node cannot be upgraded.
-    fn decommissions(&self, node: NodeId) -> bool {
+    fn decommissions(&self, node: NodeId, site: &SiteId) -> bool {
         match self {
             Self::RetireNode(command) => command.node == node,
-            Self::WithTxn(command, _) => command.decommissions(node),
+            Self::WithTxn(command, _) => command.decommissions(node, site),
+            Self::RetireSite(command) => command.site == *site,
             Self::ReplaceSite(command) => command.nodes.contains(&node),
             _ => false,
         }
@@ -88,7 +91,7 @@ impl ControlState {
         let needs = command.min_version();
         let mut nodes = self.member_nodes();
         let outdated = nodes.find(|(id, node)| {
-            supported(node) < needs && node.is_active() && !command.decommissions(*id)
+            supported(node) < needs && node.is_active() && !command.decommissions(*id, &node.site)
         });
         let node = match (outdated, inner) {
             (Some((_, node)), _) => node.name.clone(),

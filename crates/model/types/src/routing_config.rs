@@ -456,6 +456,9 @@ pub struct RoutingConfig {
     pub tenant: TenantId,
     /// The sites, by ID.
     pub sites: BTreeMap<SiteId, SiteRoutingConfig>,
+    /// The present ID of each renamed site, by the former ID that older data still has. The control
+    /// group carries this from version to version, and it is not part of the text.
+    pub former_sites: BTreeMap<SiteId, SiteId>,
     /// The defined skills and their descriptions.
     pub skills: BTreeMap<SkillId, String>,
     /// The defined languages and their display names.
@@ -721,6 +724,12 @@ impl fmt::Display for Residency {
 }
 
 impl RoutingConfig {
+    /// Returns the present ID of a site that stored data names.
+    pub fn current_site<'a>(&'a self, stored: &'a str) -> &'a str {
+        let renamed = self.former_sites.iter().find(|(former, _)| former.as_str() == stored);
+        renamed.map_or(stored, |(_, present)| present.as_str())
+    }
+
     /// Returns the residency of a channel account. An unknown account has no restriction.
     pub fn residency_of(&self, account: &AccountId) -> &Residency {
         let account = self.channel_accounts.get(account);

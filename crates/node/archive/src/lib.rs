@@ -50,7 +50,7 @@ use storage::Journal;
 use storage::archive::{Archive, ArchiveOptions, ArchiveStatus, CellRetention, IndexState};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
-use topology::placement::should_host_replica;
+use topology::placement::{desired_copies, should_host_replica};
 use types::ids::{CellId, ConversationId, LogIndex, NodeId};
 
 use self::anti_entropy::AntiEntropy;
@@ -284,14 +284,18 @@ impl CellArchive {
         )
     }
 
-    /// Returns the node IDs of the cell's other members.
+    /// Returns the node IDs of the cell's other voters and copies.
     pub fn peers(&self) -> Vec<u64> {
         let control = self.shared.node_archive.control.latest();
         let cell = control.cells.get(&self.shared.cell);
-        let members = cell.map(|cell| cell.voters().map(|node| node.0).collect());
-        let members: Vec<u64> = members.unwrap_or_default();
+        let mut members = Vec::from_iter(cell.into_iter().flat_map(|cell| cell.voters()));
+        for copy in desired_copies(&control, self.shared.cell) {
+            if !members.contains(&copy) {
+                members.push(copy);
+            }
+        }
         let local_id = self.shared.node_archive.node;
-        members.into_iter().filter(|node| *node != local_id).collect()
+        members.into_iter().map(|node| node.0).filter(|node| *node != local_id).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 //! The operator's files are reloaded when they change, and a certificate from the cluster's CA is
 //! renewed halfway through its life. A failure at startup stops the node. A later failure is
 //! logged, and the previous certificate stays in use. [`CertificateExpiry`] warns before that one
-//! expires. Certificates from a public authority are in the module `acme`.
+//! expires. Certificates from a public authority are in the `addresses` service.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,11 +18,9 @@ use parking_lot::Mutex;
 use platform::{Env, Listener, Throttle, WallClock};
 use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 use time_units::DAY_MS;
-use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::acme::Acme;
 use crate::{NodeError, certificates};
 
 /// Interval between checks of the operator's files.
@@ -55,8 +53,6 @@ pub const METRICS: &[MetricDesc] = &[EXPIRY, EXPIRING];
 pub struct CertificateExpiry {
     clock: Arc<dyn WallClock>,
     served: Mutex<Option<Served>>,
-    /// The result of the latest order by ACME. It is `None` until the node has a first result.
-    pub(crate) ordered: watch::Sender<Option<Result<(), String>>>,
 }
 
 #[derive(Clone, Copy)]
@@ -70,19 +66,12 @@ struct Served {
 impl CertificateExpiry {
     /// Creates a reporter that knows of no certificate yet.
     pub fn new(env: &Env) -> Arc<Self> {
-        let ordered = watch::Sender::new(Some(Ok(())));
-        Arc::new(Self { clock: env.clock.clone(), served: Mutex::default(), ordered })
+        Arc::new(Self { clock: env.clock.clone(), served: Mutex::default() })
     }
 
-    /// Waits for the first order of a node that has no certificate by ACME yet. Any other node does
-    /// not wait.
-    ///
-    /// # Errors
-    /// Returns why the latest order has failed. The node keeps trying.
-    pub async fn first_order(&self) -> Result<(), String> {
-        let mut results = self.ordered.subscribe();
-        let result = results.wait_for(Option::is_some).await;
-        result.ok().and_then(|result| (*result).clone()).unwrap_or(Ok(()))
+    /// Reports a certificate that the node renews by itself. `life` is in Unix milliseconds.
+    pub fn serve_renewed(&self, life: Option<std::ops::Range<u64>>) {
+        self.serve(life, "its renewal has failed, and the node's log says why");
     }
 
     fn serve_operators(&self, chain: &[u8]) {
@@ -93,10 +82,10 @@ impl CertificateExpiry {
     /// The certificates of the cluster's CA are backdated, so their life counts from now.
     fn serve_issued(&self, chain: &[u8]) {
         let life = tls::validity_ms(chain).map(|valid| self.clock.now_ms()..valid.end);
-        self.serve(life, "its renewal has failed, and the node's log says why");
+        self.serve_renewed(life);
     }
 
-    pub(crate) fn serve(&self, life: Option<std::ops::Range<u64>>, advice: &'static str) {
+    fn serve(&self, life: Option<std::ops::Range<u64>>, advice: &'static str) {
         *self.served.lock() = life.map(|life| Served {
             expires_wall_ms: life.end,
             notice_wall_ms: life.end - NOTICE_MS.min(life.end.saturating_sub(life.start) / 4),
@@ -126,13 +115,12 @@ impl ports::ProblemSource for CertificateExpiry {
             };
             format!("the API certificate {state}; {}", served.advice)
         };
-        let failure = self.ordered.borrow().clone().and_then(Result::err);
-        Vec::from_iter(expiring.map(describe).into_iter().chain(failure))
+        Vec::from_iter(expiring.map(describe))
     }
 }
 
 /// Adds TLS to the API listener as `tls.api` specifies, and keeps the certificate current until
-/// `stop` is canceled.
+/// `stop` is canceled. With ACME, it also returns the port to which those certificates are added.
 ///
 /// # Errors
 /// Fails if the certificate cannot be loaded or issued.
@@ -143,18 +131,11 @@ pub async fn secure(
     clock: &Arc<ClusterClock>,
     expiry: &Arc<CertificateExpiry>,
     stop: &CancellationToken,
-) -> Result<Box<dyn Listener>, NodeError> {
+) -> Result<(Box<dyn Listener>, Option<ApiTls>), NodeError> {
     let stop = stop.clone();
-    let cluster_issuer = || ClusterIssuer {
-        clock: clock.clone(),
-        env: env.clone(),
-        expiry: expiry.clone(),
-        dir: PathBuf::from(&config.node.data_dir),
-        hosts: hosts(config),
-        days: config.tls.certificate_days,
-    };
+    let is_acme = config.tls.api_mode() == ApiTlsMode::Acme;
     let tls = match config.tls.api_mode() {
-        ApiTlsMode::Plain => return Ok(listener),
+        ApiTlsMode::Plain => return Ok((listener, None)),
         ApiTlsMode::Files => {
             let files = OperatorFiles {
                 env: env.clone(),
@@ -169,26 +150,25 @@ pub async fn secure(
             env.edge.spawn("API certificate", reload).detach();
             tls
         }
-        ApiTlsMode::Acme => {
-            // The authority validates over TLS, so the port needs a certificate before it has one.
-            let (chain, key) = cluster_issuer().issue().await?;
-            let tls = ApiTls::new(chain.as_bytes(), key.as_bytes())?;
-            let acme = Acme::load(config, env, tls.clone(), expiry.clone()).await?;
-            let renew = stop.run_until_cancelled_owned(acme.renew());
-            env.edge.spawn("API certificate", renew).detach();
-            tls
-        }
-        ApiTlsMode::Cluster => {
-            let issuer = cluster_issuer();
+        // With ACME, this certificate serves only the names that have no other, so it is not reported.
+        ApiTlsMode::Acme | ApiTlsMode::Cluster => {
+            let issuer = ClusterIssuer {
+                clock: clock.clone(),
+                env: env.clone(),
+                expiry: if is_acme { CertificateExpiry::new(env) } else { expiry.clone() },
+                dir: PathBuf::from(&config.node.data_dir),
+                hosts: hosts(config),
+                days: config.tls.certificate_days,
+            };
             let (chain, key) = issuer.issue().await?;
             let tls = ApiTls::new(chain.as_bytes(), key.as_bytes())?;
-            expiry.serve_issued(chain.as_bytes());
+            issuer.expiry.serve_issued(chain.as_bytes());
             let renew = stop.run_until_cancelled_owned(issuer.renew(tls.clone()));
             env.edge.spawn("API certificate", renew).detach();
             tls
         }
     };
-    Ok(tls.wrap(listener))
+    Ok((tls.wrap(listener), is_acme.then_some(tls)))
 }
 
 /// Checks that the operator's certificate and key can be used, if the configuration names them.
@@ -317,6 +297,10 @@ fn hosts(config: &Config) -> Vec<String> {
     if let Some((host, _port)) = listen.advertise_api.rsplit_once(':') {
         hosts.push(host.trim_matches(['[', ']']).to_owned());
     }
+    let configured = [&config.cluster.address, &config.site.address].into_iter();
+    hosts.extend(
+        configured.filter_map(|origin| config::certifiable_host(origin)).map(str::to_owned),
+    );
     hosts.sort();
     hosts.dedup();
     hosts

@@ -167,6 +167,34 @@ pub enum NodeError {
         /// The path of the data directory.
         dir: String,
     },
+    /// An operator has removed the node, or has retired its site.
+    #[error(
+        "this node was removed from the cluster{cause}, so it has stopped permanently; {dir} still \
+         holds customer data: delete it"
+    )]
+    Removed {
+        /// The cause, as a clause that continues the sentence. Empty if it is not known.
+        cause: String,
+        /// The path of the data directory.
+        dir: String,
+    },
+    /// The node's site has a new ID, which the node takes when it starts again.
+    #[error("this node's site is now {site}, so the node must start again")]
+    SiteRenamed {
+        /// The new ID.
+        site: String,
+    },
+    /// The second of two sites has taken over from this node's cluster.
+    #[error(
+        "site {site} was promoted and is now the cluster, so this node has stopped permanently; {dir} \
+         may hold the last writes that {site} lacks: move it aside, and join again as a new node"
+    )]
+    Superseded {
+        /// The name of the promoted site.
+        site: String,
+        /// The path of the data directory.
+        dir: String,
+    },
     /// The node has committed writes that the other nodes lost.
     #[error(
         "DATA LOSS: {dir} has acknowledged writes that the other nodes lack, because they elected a \
@@ -252,6 +280,9 @@ impl NodeError {
             Self::JoinToken(_) => "JOIN_TOKEN_INVALID",
             Self::WrongSeeds(_) => "WRONG_PORT",
             Self::JoinTimedOut { .. } => "UNREACHABLE",
+            Self::Removed { .. } => "NODE_REMOVED",
+            Self::SiteRenamed { .. } => "SITE_RENAMED",
+            Self::Superseded { .. } => "SITE_PROMOTED",
             Self::RolledBack { .. } => "ROLLED_BACK",
             Self::Diverged { .. } => "DIVERGED",
             Self::DuplicateProcess { .. } => "NODE_DUPLICATED",

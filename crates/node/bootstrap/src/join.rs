@@ -182,6 +182,11 @@ pub async fn check_same_cluster(
     env: &Env,
     identity: &NodeIdentity,
 ) -> Result<(), NodeError> {
+    // The seeds of a recovered node are those of its former cluster.
+    let marker = Path::new(&config.node.data_dir).join(crate::recover::RECOVERED_FILE);
+    if files::read(env, &marker).await?.is_some() {
+        return Ok(());
+    }
     let network = anonymous(&env.network)?;
     let attempts = config.cluster.join.iter().map(|seed| {
         let request =

@@ -11,7 +11,6 @@
 //! configuration even if it restarts partway through; `control_plane::reconcile` proposes the
 //! commands.
 
-mod acme;
 pub mod api_tls;
 pub mod certificates;
 pub mod cluster_key;
@@ -25,8 +24,10 @@ pub mod recover;
 pub mod replace;
 pub mod restore;
 pub mod secret;
+pub mod site_names;
 pub mod stored_groups;
 pub mod token;
+pub mod two_sites;
 
 pub use error::NodeError;
 pub use node_keys::NodeKeys;
@@ -36,6 +37,7 @@ use std::path::Path;
 
 use config::{ApiTlsMode, Config, ConfigProblem};
 use control_plane::BootstrapSpec;
+use control_plane::watcher::AdvertisedAddresses;
 use platform::Env;
 use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
 use topology::command::{FIRST_NODE, TimingProfile};
@@ -175,8 +177,32 @@ pub async fn check_member_files(
     data_format::check(env, dir).await?;
     check_recorded_conflict(config, env).await?;
     certificates::Credentials::load(env, dir, identity).await?;
+    check_named_files(config, env).await
+}
+
+/// Makes an empty data directory a member through `cluster.join`, without running the node. The
+/// configuration must advertise both addresses.
+///
+/// # Errors
+/// See [`NodeError`]. The token stays unused if a file that the configuration names is missing.
+pub async fn enroll(config: &Config, env: &Env) -> Result<NodeIdentity, NodeError> {
+    check_named_files(config, env).await?;
+    let dir = Path::new(&config.node.data_dir);
+    let mut data = DataDir::open(env, dir).await?;
+    let advertised = AdvertisedAddresses {
+        api: config.listen.advertise_api.clone(),
+        peer: config.listen.advertise_peer.clone(),
+    };
+    let (identity, _) = join::join(config, env, dir, &advertised).await?;
+    data.claim(identity.clone()).await?;
+    Ok(identity)
+}
+
+/// Checks the certificates and keys that the configuration names.
+async fn check_named_files(config: &Config, env: &Env) -> Result<(), NodeError> {
     for ca_file in ca_files(config) {
-        env.disk.read(ca_file.as_ref(), 1).await?;
+        let read = env.disk.read(ca_file.as_ref(), 1).await;
+        read.map_err(|error| std::io::Error::new(error.kind(), format!("{ca_file}: {error}")))?;
     }
     api_tls::check_files(config, env).await.map_err(NodeError::Certificate)
 }

@@ -21,13 +21,16 @@ use platform::Env;
 use raft::{Member, force_new_cluster};
 use storage::{DataDir, DataDirError, GroupId, SnapshotStore, Wal, WalOpenError};
 use topology::command::{ClusterId, ForceNewCluster};
-use topology::state::CellRecord;
+use topology::placement::has_replica;
 use topology::{ControlCommand, ControlEntry, ControlState};
 use types::ids::{CellId, NodeId};
 use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory_without};
 
 use crate::era::{self, EraWriter};
 use crate::{certificates, cluster_key, wal_options};
+
+/// The file that marks a data directory from which a cluster was recovered.
+pub(crate) const RECOVERED_FILE: &str = "recovered";
 
 /// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -227,6 +230,7 @@ async fn rewrite_groups(
     let local_member = member(verified.state, verified.node).ok_or(RecoverError::NoCluster)?;
     let dir = data.path().to_owned();
     let keyring = cluster_key::load(env, &dir).await?;
+    storage::files::write(env, &dir, RECOVERED_FILE, "recovered\n".into()).await?;
     // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
     // after this, the node has no quorum and can do no harm.
     let identity = data.replace_cluster_id(&env.random.uuid()).await?;
@@ -262,7 +266,7 @@ struct VerifiedDirectory<'a> {
     node: NodeId,
     state: &'a ControlState,
     groups: &'a [VerifyReport],
-    /// The cells in which this node has no voting replica.
+    /// The cells in which this node has no voter and no copy.
     lost: BTreeSet<CellId>,
 }
 
@@ -277,11 +281,12 @@ impl<'a> VerifiedDirectory<'a> {
         }
         // Data from a cell that this node had left or was still joining is incomplete and does not
         // count.
-        let has = |id: CellId, cell: &CellRecord| {
-            cell.is_voter(node) && report.groups.iter().any(|found| found.group == id.0)
+        let has = |id: CellId| {
+            let is_started = |found: &VerifyReport| found.last + found.uncommitted > 0;
+            has_replica(state, id, node)
+                && report.groups.iter().any(|found| found.group == id.0 && is_started(found))
         };
-        let lost = state.cells.iter().filter(|(id, cell)| !has(**id, cell));
-        let lost: BTreeSet<CellId> = lost.map(|(id, _)| *id).collect();
+        let lost: BTreeSet<CellId> = state.cells.keys().copied().filter(|id| !has(*id)).collect();
         if lost.len() == state.cells.len() {
             return Err(RecoverError::NoCell);
         }

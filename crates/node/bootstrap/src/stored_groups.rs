@@ -24,7 +24,9 @@ fn read_snapshots(config: &Config, env: &Env) -> SnapshotStore {
 /// Fails if a file is missing, damaged or unreadable.
 pub async fn read_log(config: &Config, env: &Env) -> Result<StoredLog, NodeError> {
     let dir = Path::new(&config.node.data_dir);
-    let log = StoredLog::read(env, &dir.join("log"), wal_options(config)).await?;
+    let mut options = wal_options(config);
+    options.cache_bytes = env.memory.scale(options.cache_bytes);
+    let log = StoredLog::read(env, &dir.join("log"), options).await?;
     let snapshots = read_snapshots(config, env);
     for group in started_groups(env, dir).await? {
         if log.is_empty(group) {

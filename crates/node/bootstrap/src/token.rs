@@ -29,7 +29,7 @@ const TOKEN_BYTES_MAX: usize = 512;
 pub(crate) const REUSABLE_ID: u64 = u64::MAX;
 
 /// Returns a random token ID. The ID 0 stands for a join without a token.
-pub(crate) fn new_id(random: &Random) -> u64 {
+pub fn new_id(random: &Random) -> u64 {
     random.next_u64().clamp(1, REUSABLE_ID - 1)
 }
 
@@ -118,7 +118,8 @@ impl JoinTokens {
         self.encode(site, u64::MAX, REUSABLE_ID)
     }
 
-    fn encode(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
+    /// Like [`Self::issue`], with an `id` from [`new_id`] by which the caller can revoke the token.
+    pub fn encode(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
         let mut bytes = self.authority.to_vec();
         bytes.extend(id.to_be_bytes());
         bytes.extend(expires_wall_ms.to_be_bytes());
@@ -126,6 +127,11 @@ impl JoinTokens {
         let signature = hmac::sign(&self.key(), &bytes);
         bytes.extend(signature.as_ref());
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    /// Returns true if a token names this cluster, whether or not it is still valid.
+    pub fn is_from_this_cluster(&self, text: &str) -> bool {
+        JoinToken::parse(text).is_ok_and(|token| token.authority == self.authority)
     }
 
     /// Checks a token for a join at `site` and returns its ID. The control group checks that it is

@@ -127,6 +127,11 @@ impl<A: Unpin> InFlightActions<A> {
         });
     }
 
+    /// Returns the cell that executes the actions.
+    pub(crate) fn cell(&self) -> &CellHandle {
+        &self.handle
+    }
+
     /// Sets the trace that subsequently started actions belong to.
     pub(crate) fn set_trace(&mut self, trace: Option<TraceContext>) {
         self.set_trace = trace;

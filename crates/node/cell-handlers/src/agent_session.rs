@@ -159,6 +159,24 @@ impl StreamHandler for AgentSessionStream {
     type Tag = Request;
     type Event = AgentStreamEvent;
 
+    fn effect_in(&self, message: &forward_stream_response::Response) -> Option<ports::Effect> {
+        let forward_stream_response::Response::AgentSession(message) = message else {
+            return None;
+        };
+        let index_of = |id: &str| Some(validate::conversation(id).ok()?.index.0);
+        match message.response.as_ref()? {
+            Response::Offer(offer) => {
+                let conversation = index_of(&offer.conversation.as_ref()?.conversation_id)?;
+                Some(ports::Effect::Wait { conversation })
+            }
+            Response::Item(added) => Some(ports::Effect::Item {
+                conversation: index_of(&added.conversation_id)?,
+                sequence: added.item.as_ref()?.sequence,
+            }),
+            _ => None,
+        }
+    }
+
     /// Sends the agent's existing conversations and offers one at a time, at the reader's pace,
     /// because each can be large. Concurrent changes follow as events, without duplicates.
     fn backlog(&mut self, out: &mut Outbox) -> bool {

@@ -29,7 +29,7 @@ pub(crate) use items::{AuthorCache, item, items_within, note, notes_within};
 pub(crate) use priorities::priority_from_api;
 pub(crate) use routing_decisions::{CellNameFn, routing_decision};
 pub(crate) use state_at::StateAt;
-pub use stats::{merge_queues, merge_stats};
+pub use stats::{merge_queues, merge_sites, merge_stats};
 pub(crate) use stats::{queue_view, queue_views_worst_first, realtime_stats};
 pub(crate) use summaries::{
     agent_display_name, agent_summary, conversation_state, conversation_summaries,

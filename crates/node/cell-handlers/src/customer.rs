@@ -121,6 +121,16 @@ impl StreamHandler for CustomerStream {
     type Tag = String;
     type Event = CustomerStreamEvent;
 
+    fn effect_in(&self, message: &forward_stream_response::Response) -> Option<ports::Effect> {
+        let forward_stream_response::Response::Conversation(message) = message else {
+            return None;
+        };
+        let Response::Item(item) = message.response.as_ref()? else {
+            return None;
+        };
+        Some(ports::Effect::Item { conversation: self.id.index.0, sequence: item.sequence })
+    }
+
     fn backlog(&mut self, out: &mut Outbox) -> bool {
         let Some(item) = self.backlog.next() else {
             return false;

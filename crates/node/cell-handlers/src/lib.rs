@@ -54,11 +54,10 @@ use platform::trace::{ActiveSpan, SpanKind, TraceContext};
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream, Scope};
 use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
-use requests::errors::{internal, outcome_unknown, stream_protocol};
+use requests::errors::{internal, outcome_unknown, reason_text, stream_protocol};
 use requests::limits;
 use requests::methods::Handlers;
 use tokio::time::timeout;
-use tracing::Instrument;
 use types::ids::{CellId, NodeId};
 
 use self::anonymous::Admissions;
@@ -179,19 +178,36 @@ impl LeaderHandler {
 }
 
 impl LeaderHandler {
+    /// Handles a call. If it is traced, its span is the parent of all that it causes.
+    async fn handle_in_span(&self, call: &ForwardCall) -> CallResult {
+        let tracer = self.handle.tracer();
+        let trace = TraceContext::parse_sampled(&call.traceparent);
+        let mut span = trace.and_then(|trace| {
+            let method = call.method.rsplit('/').next().unwrap_or_default();
+            tracer.start_child_span(trace, &format!("handle {method}"), SpanKind::Server)
+        });
+        // Propagate the trace even if this node does not record spans.
+        let trace = span.as_ref().map(ActiveSpan::trace).or(trace);
+        let result = tracer.in_trace(trace, self.handle_call(call)).await;
+        if let Some(span) = &mut span {
+            span.set_number("antiphon.cell", self.cell.0.into());
+            if let Err(refusal) = &result {
+                span.set_text("antiphon.reason", reason_text(refusal.reason()));
+            }
+        }
+        result
+    }
+
     async fn handle_call(&self, call: &ForwardCall) -> CallResult {
         let leader = self.for_call(call)?;
         if call.is_for_service() {
             return leader.call_service(call).await;
         }
         leader.authorize_staff_call(call).await?;
-        match TraceContext::parse_sampled(&call.traceparent) {
-            None => HANDLERS.call(&leader, call).await,
-            Some(trace) => leader.dispatch_traced(call, trace).await,
-        }
+        HANDLERS.call(&leader, call).await
     }
 
-    /// Returns the handler with a call's transaction, its term and its way of reading.
+    /// Returns the handler with a call's transaction, its trace, its term and its way of reading.
     fn for_call(&self, call: &ForwardCall) -> Result<Cow<'_, Self>, Refusal> {
         let mut leader = Cow::Borrowed(self);
         if !call.attached_txn.is_empty() {
@@ -202,25 +218,10 @@ impl LeaderHandler {
         } else if call.term != 0 {
             leader.to_mut().handle = self.handle.in_term(call.term);
         }
-        Ok(leader)
-    }
-
-    /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
-    async fn dispatch_traced(&self, call: &ForwardCall, trace: TraceContext) -> CallResult {
-        let mut span =
-            self.handle.tracer().start_child_span(trace, "handle request", SpanKind::Server);
-        // Propagate the trace even if this node does not record spans.
-        let trace = span.as_ref().map_or(trace, ActiveSpan::trace);
-        let traced = Self { handle: self.handle.with_trace(trace), ..self.clone() };
-        let answering = HANDLERS.call(&traced, call).instrument(trace.log_span());
-        let answered = answering.await;
-        if let Some(span) = &mut span {
-            span.set_number("antiphon.cell", self.cell.0.into());
-            if let Err(refusal) = &answered {
-                span.set_text("antiphon.reason", refusal.reason().as_str_name());
-            }
+        if let Some(trace) = platform::trace::current() {
+            leader.to_mut().handle = leader.handle.with_trace(trace);
         }
-        answered
+        Ok(leader)
     }
 }
 
@@ -235,7 +236,7 @@ impl LeaderClient for LeaderHandler {
             requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
         };
         // An action that times out here may still commit.
-        let result = timeout(deadline, self.handle_call(&call)).await;
+        let result = timeout(deadline, self.handle_in_span(&call)).await;
         Scope::observe(self.cell.0, self.handle.view().with(|_, applied| applied.0));
         result.unwrap_or_else(|_| Err(outcome_unknown()))
     }

@@ -90,7 +90,10 @@ impl LeaderHandler {
         let open = Box::new(open);
         let reclassify = Command::Classify(Classify { conversation, open });
         // On failure, this runs again when the customer sends another message or reconnects.
-        drop(self.handle.execute(reclassify).await);
+        if let Err(error) = self.handle.execute(reclassify).await {
+            let reason = engine_requests::action_error(&error).reason().as_str_name();
+            tracing::info!(%conversation, reason, "failed to classify a conversation");
+        }
     }
 }
 

@@ -10,8 +10,9 @@ use requests::methods::Handlers;
 
 use super::LeaderHandler;
 
-/// The memory of the writes that await a checkpoint, at which further ones must wait too.
-const UNMERGED_BYTES_MAX: u64 = 384 << 20;
+/// The memory of the writes that await a checkpoint, at which further ones must wait too. It
+/// shrinks with the node's memory.
+const UNMERGED_BYTES_MAX: usize = 384 << 20;
 
 /// Declares the methods of the record store, which only nodes call.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
@@ -33,14 +34,12 @@ impl LeaderHandler {
     async fn commit_txn(&self, request: &CommitTxnRequest) -> Result<CommitTxnResponse, Refusal> {
         let txn = requested_txn(request)?;
         let records = self.handle.view().records();
+        let bytes_max = self.handle.env().memory.scale(UNMERGED_BYTES_MAX);
         if !txn.puts.is_empty()
             && records.has_table()
-            && records.unmerged_bytes() > UNMERGED_BYTES_MAX
+            && records.unmerged_bytes() > bytes_max as u64
         {
-            return Err(exhausted(
-                "bytes of records waiting for the disk",
-                UNMERGED_BYTES_MAX as usize,
-            ));
+            return Err(exhausted("bytes of records waiting for the disk", bytes_max));
         }
         drop(records);
         let result = self.commit_shared(txn, request.may_wait).await?;

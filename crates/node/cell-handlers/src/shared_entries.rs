@@ -81,6 +81,7 @@ fn join(shared: &mut Txn, next: &Txn) -> bool {
         shared.puts.extend_from_slice(&next.puts);
         shared.deletes.extend_from_slice(&next.deletes);
         shared.events.extend_from_slice(&next.events);
+        shared.traces.extend(next.traces.clone());
         shared.quota_bytes = shared.quota_bytes.min(next.quota_bytes);
         if !next.request_id.is_empty() {
             shared.request_id.clone_from(&next.request_id);

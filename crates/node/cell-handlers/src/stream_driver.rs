@@ -13,9 +13,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
-use ports::{RequestStream, StreamRequest, StreamResponse};
+use platform::trace::SpanKind;
+use ports::{Effect, RequestStream, StreamRequest, StreamResponse};
 use proto_api::v1::Refusal;
-use proto_internal::raft::v1::forward_stream_request;
+use proto_internal::raft::v1::{forward_stream_request, forward_stream_response};
 use requests::errors::outcome_unknown;
 use requests::limits;
 use tokio::time::{Sleep, sleep};
@@ -63,6 +64,10 @@ pub(super) trait StreamHandler: Send + Unpin + 'static {
     fn end_reason(&self) -> Refusal;
     /// Returns the final message for a stream on which every request got a response.
     fn clean_end() -> StreamResponse;
+    /// Returns the offer or the transcript item that a message carries.
+    fn effect_in(&self, _message: &forward_stream_response::Response) -> Option<Effect> {
+        None
+    }
 }
 
 pub(super) type Timer = Pin<Box<Sleep>>;
@@ -189,6 +194,25 @@ impl<S: StreamHandler> StreamDriver<S> {
         }
     }
 
+    /// If a traced entry has caused an outgoing message, adds a span to that trace, and sends its
+    /// context to the edge next.
+    fn continue_trace(&mut self, down: &StreamResponse) -> Option<()> {
+        let cell = self.actions.cell();
+        let causes = cell.causes();
+        let effect = match down {
+            StreamResponse::Message(message) if !causes.is_empty() => {
+                self.handler.effect_in(message)?
+            }
+            _ => return None,
+        };
+        let name = if matches!(effect, Effect::Wait { .. }) { "push offer" } else { "push item" };
+        let span =
+            cell.tracer().start_child_span(causes.get(&effect)?, name, SpanKind::Producer)?;
+        let context = forward_stream_response::Response::Traceparent(span.trace().to_string());
+        self.out.push_front(StreamResponse::Message(Box::new(context)));
+        Some(())
+    }
+
     fn stop(&mut self, our_fault: bool) {
         self.handler.set_server_fault(our_fault);
         self.phase = DriverPhase::Stopping(timer(limits::UNARY_DEADLINE));
@@ -210,6 +234,7 @@ impl<S: StreamHandler> Stream for StreamDriver<S> {
         let this = self.get_mut();
         for _ in 0..POLL_BUDGET {
             if let Some(down) = this.out.pop_front() {
+                this.continue_trace(&down);
                 return Poll::Ready(Some(down));
             }
             if matches!(this.phase, DriverPhase::Finished) {

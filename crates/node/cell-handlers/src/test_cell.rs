@@ -135,6 +135,7 @@ fn base_config() -> RoutingConfig {
     };
     RoutingConfig {
         tenant: TenantId::new("default").expect("valid name"),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::from([(
             fra.clone(),
             SiteRoutingConfig {

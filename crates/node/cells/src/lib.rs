@@ -44,7 +44,7 @@ use raft::{GroupHandle, GroupOptions, GroupSpec, Host};
 use storage::{GroupId, SnapshotStore, Wal};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use topology::placement::{bootstrap_member, should_host_replica};
+use topology::placement::{bootstrap_member, has_replica, should_host_replica};
 use topology::state::{CellRecord, NodeRecord};
 use types::ids::{CellId, NodeId, RoutingConfigVersion};
 
@@ -171,6 +171,11 @@ impl CellHost {
         Self { shared: Opaque::new(Arc::new(shared)) }
     }
 
+    /// Returns true once the control replica has caught up since the node started.
+    pub fn is_control_synced(&self) -> bool {
+        self.shared.deps.control_sync.pending_group().is_none()
+    }
+
     /// Returns the external intake hook, if one is configured.
     pub fn hook(&self) -> Option<&IntakeHookClient> {
         self.shared.deps.hook.as_deref()
@@ -192,15 +197,19 @@ impl CellHost {
         self.shared.cells.read().values().cloned().collect()
     }
 
-    /// Returns the local replicas in which this node is a voter. A replica that is joining or
-    /// leaving is not authoritative.
-    pub fn voting_replicas(&self) -> Vec<Arc<LocalCell>> {
+    /// Returns the local replicas that may be read: those of a voter, and the copies that have begun
+    /// to apply the log. A replica that is joining or leaving is not authoritative.
+    pub fn serving_replicas(&self) -> Vec<Arc<LocalCell>> {
+        let mut cells = self.all_including_former();
+        cells.retain(|cell| self.is_serving(cell));
+        cells
+    }
+
+    fn is_serving(&self, local: &LocalCell) -> bool {
         let state = self.shared.deps.control.latest();
-        let ours = |cell: &Arc<LocalCell>| {
-            let known = state.cells.get(&cell.id);
-            known.is_some_and(|known| self.is_voter_in(known))
-        };
-        self.all_including_former().into_iter().filter(ours).collect()
+        let node = NodeId(self.shared.deps.node);
+        state.cells.get(&local.id).is_some_and(|cell| cell.is_voter(node))
+            || (has_replica(&state, local.id, node) && *local.view.applied().borrow() > 0)
     }
 
     /// Returns true if this node is connected to a quorum of some cell in which it does not vote,
@@ -220,7 +229,7 @@ impl CellHost {
     /// Also returns true for an unknown cell, so that the forwarder reports the specific error.
     pub(crate) fn reaches_quorum(&self, id: CellId, silent: Duration) -> bool {
         let control = self.shared.deps.control.latest();
-        match (self.voting_replica(id), control.cells.get(&id)) {
+        match (self.serving_replica(id), control.cells.get(&id)) {
             (Some(local), _) => local.group.has_quorum_contact(silent),
             (None, cell) => cell.is_none_or(|cell| self.is_connected_to(id, cell)),
         }
@@ -235,10 +244,9 @@ impl CellHost {
         self.shared.cells.read().get(&cell).cloned()
     }
 
-    /// Returns the local replica of a cell if this node is a voter in it. The replica of a former
-    /// member is stale.
-    pub fn voting_replica(&self, cell: CellId) -> Option<Arc<LocalCell>> {
-        self.voting_replicas().into_iter().find(|local| local.id == cell)
+    /// Returns the local replica of a cell if it may be read. See [`Self::serving_replicas`].
+    pub fn serving_replica(&self, cell: CellId) -> Option<Arc<LocalCell>> {
+        self.get(cell).filter(|local| self.is_serving(local))
     }
 
     /// Returns true if the local log has entries for the cell. The replica of a cell that this node
@@ -267,8 +275,8 @@ impl CellHost {
             }
             for (id, cell) in &state.cells {
                 if let Some(local) = self.get(*id) {
-                    // The node that was supposed to initialize the group may be down. Errors are
-                    // ignored because a failed replica reports its own failure.
+                    // The node that was supposed to initialize the group may be down.
+                    // tidy: allow(dropped-error) a failed replica reports its own failure
                     drop(self.initialize(cell, &local.group).await);
                     continue;
                 }
@@ -564,7 +572,7 @@ impl CellHost {
         let cells = self.shared.deps.control.latest().cells.clone();
         let (mut adopted, mut behind) = (Vec::new(), Vec::new());
         for (id, cell) in cells {
-            let has_adopted = match self.voting_replica(id) {
+            let has_adopted = match self.serving_replica(id) {
                 Some(local) => {
                     timeout_at(until, wait_for_local_adoption(&local, version)).await.is_ok()
                 }
@@ -649,7 +657,7 @@ impl CellHost {
 
     /// Returns the cell's current voters, as reported by a replica that knows the leader.
     pub async fn voters(&self, id: CellId) -> Option<BTreeSet<u64>> {
-        if let Some(local) = self.voting_replica(id) {
+        if let Some(local) = self.serving_replica(id) {
             let status = local.group.status();
             if status.leader.is_some() {
                 return Some(status.voters.into_iter().collect());

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use topology::leadership::next_leader;
-use topology::placement::desired_voters;
+use topology::placement::{desired_copies, desired_voters};
 use types::ids::{CellId, NodeId};
 
 use self::step::{MembershipAction, MembershipObservation};
@@ -93,13 +93,13 @@ impl MembershipReconciler {
     /// needed.
     async fn observe(
         &self,
-        wanted: &mut DerivedCache<BTreeSet<u64>>,
+        wanted: &mut DerivedCache<[BTreeSet<u64>; 2]>,
     ) -> Option<MembershipObservation> {
         let state = self.control.latest();
         state.cells.get(&self.cell).filter(|cell| cell.running)?;
-        let wanted = wanted.get_or_compute(&state, |state| {
-            let voters = desired_voters(state, self.cell).into_iter();
-            voters.map(|node| node.0).collect()
+        let [wanted, copies] = wanted.get_or_compute(&state, |state| {
+            let sets = [desired_voters(state, self.cell), desired_copies(state, self.cell)];
+            sets.map(|nodes| nodes.into_iter().map(|node| node.0).collect())
         });
         let status = self.group.status();
         let observed = MembershipObservation {
@@ -109,9 +109,10 @@ impl MembershipReconciler {
             learners: status.learners.iter().copied().collect(),
             caught_up: BTreeSet::new(),
             wanted,
+            copies,
         };
         if observed.wanted == observed.voters && !observed.is_joint {
-            return (!observed.learners.is_empty()).then_some(observed);
+            return (observed.learners != observed.copies).then_some(observed);
         }
         // In a short log, even a replica that has received nothing is within the maximum lag.
         let least = status.committed.saturating_sub(MAX_LAG).max(status.committed_earlier).max(1);

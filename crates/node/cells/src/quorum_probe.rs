@@ -38,7 +38,7 @@ impl QuorumProbe {
 
     /// Returns true unless this node is isolated.
     pub fn reaches_any_quorum(&self) -> bool {
-        let voting = || self.cells.voting_replicas().into_iter();
+        let voting = || self.cells.serving_replicas().into_iter();
         self.control.has_quorum_contact(self.quorum_timeout())
             || voting().any(|cell| cell.group.has_quorum_contact(self.quorum_timeout()))
             || self.cells.reaches_remote_cell()

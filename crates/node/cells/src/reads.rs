@@ -155,7 +155,7 @@ impl ScopedClient {
     /// Takes barriers for the local replicas, forever.
     async fn keep_fresh(self: Arc<Self>) {
         loop {
-            let cells = self.cells.voting_replicas().into_iter().map(|cell| cell.id.0);
+            let cells = self.cells.serving_replicas().into_iter().map(|cell| cell.id.0);
             let groups = cells.chain([CONTROL_GROUP]);
             let due = groups.filter(|group| !self.has_barrier_within(*group, REFRESH_AFTER));
             join_all(due.map(|group| timeout(REFRESH_WAIT, self.refresh(group)))).await;
@@ -189,7 +189,7 @@ impl ScopedClient {
         if group == CONTROL_GROUP {
             return Some(Replica::Control(self.control.clone()));
         }
-        let cell = self.cells.voting_replica(CellId(group))?;
+        let cell = self.cells.serving_replica(CellId(group))?;
         let is_sound = !cell.group.needs_repair() && cell.group.halted().borrow().is_none();
         is_sound.then_some(Replica::Cell(cell))
     }

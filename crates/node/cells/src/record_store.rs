@@ -95,7 +95,7 @@ impl RecordStore for ClusterRecords {
         if group == CONTROL_GROUP {
             return Some(self.control.clone());
         }
-        let cell = self.cells.voting_replica(CellId(group))?;
+        let cell = self.cells.serving_replica(CellId(group))?;
         // A damaged replica may have no state at all, and would report every record as absent.
         if cell.group.needs_repair() {
             return None;
@@ -140,6 +140,10 @@ impl RecordReplica for CellReplica {
 
     fn leader_term(&self) -> Option<u64> {
         self.0.serving_term()
+    }
+
+    fn causes(&self) -> Arc<ports::Causes> {
+        self.0.causes().clone()
     }
 }
 

@@ -192,7 +192,10 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
         | C::NoSuccessorWithinResidency { .. }
         | C::NoAvailableNode { .. }
         | C::NoEligibleLeader { .. } => R::NoSuccessor,
-        C::NoOtherCell { .. } | C::NothingToReplace { .. } => R::WrongState,
+        C::NoOtherCell { .. } | C::NothingToReplace { .. } | C::SiteRetiring { .. } => {
+            R::WrongState
+        }
+        C::SiteNotRenamable { .. } => R::WrongState,
         C::MachineDefect { .. } => R::StateMachineFault,
         _ => R::FieldInvalid,
     };
@@ -235,7 +238,7 @@ fn refusal_metadata(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
         C::NoSuccessorWithinResidency { node, cell, .. } => {
             vec![("node", node.to_string()), ("group", cell.clone())]
         }
-        C::NoAvailableNode { site } | C::NothingToReplace { site } => {
+        C::NoAvailableNode { site } | C::NothingToReplace { site } | C::SiteRetiring { site } => {
             vec![("site", site.to_string())]
         }
         C::ConfigViolatesResidency { .. } => vec![("field", "residency".to_owned())],

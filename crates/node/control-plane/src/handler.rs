@@ -41,6 +41,8 @@ pub struct ControlHandler {
     pub proposer: Proposer,
     /// The cell replicas on this node.
     pub cells: CellHost,
+    /// Finds the services' settings that keep a site from being retired.
+    pub site_uses: crate::SiteUses,
 }
 
 /// Checks that `text` is a valid routing configuration, or returns one line per problem.
@@ -129,6 +131,15 @@ fn declare_membership(handlers: &mut Handlers<ControlHandler>) {
             Ok(target)
         },
         |control, request, _| Box::pin(control.replace_site(request)),
+    );
+    handlers.routed::<RetireSiteRequest>(
+        |request| {
+            let target = route_change(&request.request_id, &request.requested_by)?;
+            validate::name("site", &request.site)?;
+            validate::name_or_empty("successor", &request.successor)?;
+            Ok(target)
+        },
+        |control, request, _| Box::pin(control.retire_site(request)),
     );
     handlers.routed::<AbandonCellRequest>(
         |request| {
@@ -287,10 +298,10 @@ impl ControlHandler {
     ) -> Result<ApplyRoutingConfigResponse, Refusal> {
         let deadline = deadline(call);
         self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let super::rename::Renamed { state, text: source, former_sites } =
+            super::rename::prepare(self.proposer.state().latest(), &request, call)?;
         let current = state.routing_configs.last().cloned();
         let version = current.as_ref().map_or(0, |stored| stored.version.0);
-        let source: Arc<str> = request.toml.into();
         let text = source.clone();
         // A large configuration takes too long to parse on a thread that serves messages.
         let parsed = self.proposer.compute().run(move || {
@@ -323,7 +334,7 @@ impl ControlHandler {
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(by).map_err(convert::invalid_field("requested_by"))?,
             expected: RoutingConfigVersion(request.expected_version),
-            config: Arc::new(config),
+            config: Arc::new(RoutingConfig { former_sites, ..config }),
             source,
         });
         let done =

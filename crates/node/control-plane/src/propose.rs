@@ -88,12 +88,18 @@ impl Proposer {
             Some(txn) => ControlCommand::WithTxn(Box::new(command), txn),
         };
         self.state.latest().check_version(&command)?;
+        let uses_reserve = matches!(&command, ControlCommand::Txn(txn) if txn.uses_reserve);
         let entry = ControlEntry {
             at: self.state.stamp(leadership.term),
             wall_ms: self.env.clock.now_ms(),
             command,
         };
-        let committed = self.group.propose(leadership.term, encoding::encode_entry(&entry)).await?;
+        let payload = encoding::encode_entry(&entry);
+        let committed = if uses_reserve {
+            self.group.propose_in_reserve(leadership.term, payload).await?
+        } else {
+            self.group.propose(leadership.term, payload).await?
+        };
         Ok(committed.reply?)
     }
 }

@@ -168,12 +168,14 @@ impl Reconciler {
             return false;
         };
         let node = match &action {
-            ReconcileAction::AddLearner(node) | ReconcileAction::RemoveLearner(node) => {
-                Some(node.0)
-            }
+            ReconcileAction::AddLearner(node)
+            | ReconcileAction::RemoveLearner(node)
+            | ReconcileAction::TransferLeadership(node) => Some(node.0),
             _ => None,
         };
-        if let ReconcileAction::MoveRegion { .. } = action {
+        if let ReconcileAction::MoveRegion { .. } | ReconcileAction::FinishRetirement { .. } =
+            action
+        {
             self.memo.next_region_move = Some(Instant::now() + RETRY_BACKOFF);
         }
         let description = format!("{action:?}");
@@ -200,6 +202,7 @@ impl Reconciler {
         self.memo.backoff_until.retain(|_, until| *until > now);
         let status = self.group.status();
         ControlObservation {
+            leader: self.identity.node_id,
             handing_over: self.handing_over().await,
             voters: status.voters.iter().copied().collect(),
             is_joint: status.is_joint,
@@ -340,6 +343,10 @@ impl Reconciler {
             ReconcileAction::SetVoters(voters) => {
                 self.group.set_voters(voters).await.map_err(|error| error.to_string())
             }
+            ReconcileAction::TransferLeadership(node) => self.transfer_leadership(node).await,
+            ReconcileAction::FinishRetirement { site, successor } => {
+                super::retire::finish(&self.proposer, site, successor).await
+            }
             ReconcileAction::CreateCell(cell) => {
                 let id = self.proposer.state().latest().next_cell;
                 self.propose(create_cell(id, cell)?).await
@@ -359,6 +366,14 @@ impl Reconciler {
             }
             ReconcileAction::RemoveNode(node) => self.propose(remove_node(node)?).await,
         }
+    }
+
+    /// Transfers leadership, and waits until this node has lost it.
+    async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
+        self.group.transfer_leadership_to(to.0).await.map_err(|error| error.to_string())?;
+        let mut leadership = self.group.leadership();
+        let lost = leadership.wait_for(|leadership| !leadership.is_self).await;
+        lost.map(drop).map_err(|error| error.to_string())
     }
 
     async fn propose(&self, command: ControlCommand) -> Result<(), String> {

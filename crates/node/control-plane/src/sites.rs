@@ -185,6 +185,7 @@ impl SiteMonitor {
 /// Adds each site's health to the per-site statistics in `views`. `isolated` is this node's site if
 /// this node cannot reach a quorum.
 pub fn add_site_health(control: &ControlState, isolated: Option<&str>, views: &mut Vec<SiteView>) {
+    let standby = topology::placement::standby_site(control).map(|(site, _)| site);
     for (id, site) in control.member_sites() {
         let at = views.binary_search_by(|view| view.site.as_str().cmp(id.as_str()));
         let at = at.unwrap_or_else(|at| {
@@ -201,6 +202,7 @@ pub fn add_site_health(control: &ControlState, isolated: Option<&str>, views: &m
         views[at].state_since_wall_ms = since_wall_ms;
         views[at].drained = site.drained.as_ref().map(drained_view);
         views[at].failed_over = site.failover != SiteFailover::Inactive;
+        views[at].holds_copy = standby.as_ref() == Some(id);
     }
 }
 

@@ -10,13 +10,15 @@ use topology::ControlState;
 use topology::command::PlaceCell;
 use topology::placement::{
     VOTING_SITES_MIN, candidate_members, cells_of_node, control_voters, desired_placement,
-    new_cell_members,
+    new_cell_members, sole_voter,
 };
 use types::ids::{AgentId, CellId, LogIndex, NodeId, SiteId};
 
 /// What the control group's leader currently observes, apart from the control state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ControlObservation {
+    /// The ID of the leader itself.
+    pub(crate) leader: u64,
     /// The leaving nodes that still hold data of which the others have too few copies.
     pub(crate) handing_over: BTreeSet<NodeId>,
     /// The voters of the control group.
@@ -41,8 +43,8 @@ pub(crate) struct ControlObservation {
     /// Agents that their previous cell has given up so that they can move to another. Each comes
     /// with the log index that identifies their ended assignment to that cell.
     pub(crate) released_agents: Vec<(AgentId, LogIndex)>,
-    /// True if moving a region (one site's customers) to another cell was attempted recently, so
-    /// the next move must wait.
+    /// True if moving a region (one site's customers) to another cell or site was attempted
+    /// recently, so the next move must wait.
     pub(crate) region_move_backoff: bool,
 }
 
@@ -59,6 +61,8 @@ pub(crate) enum ReconcileAction {
     RemoveLearner(NodeId),
     /// Set the control group's voters to exactly these nodes.
     SetVoters(BTreeSet<u64>),
+    /// Let another voter lead the control group, because it is to be the only one.
+    TransferLeadership(NodeId),
     /// Create a cell.
     CreateCell(NewCell),
     /// Record that a cell has elected its first leader and that all of its members are replicating.
@@ -79,6 +83,13 @@ pub(crate) enum ReconcileAction {
     MoveAgents(Vec<(AgentId, LogIndex)>),
     /// Remove a node that is being decommissioned and is no longer a voter in any group.
     RemoveNode(NodeId),
+    /// Give the accounts and agents of a site whose nodes are gone to its successor, and forget it.
+    FinishRetirement {
+        /// The site that is being retired.
+        site: SiteId,
+        /// The site that takes over.
+        successor: SiteId,
+    },
 }
 
 /// The specification of a cell to create.
@@ -109,6 +120,7 @@ pub(crate) fn next(state: &ControlState, observed: &ControlObservation) -> Optio
         .or_else(|| removable_node(state, observed))
         .or_else(|| move_agents(observed))
         .or_else(|| region(state, observed))
+        .or_else(|| finish_retirement(state, observed))
 }
 
 fn next_learner_change(
@@ -131,12 +143,10 @@ fn next_learner_change(
     Some(ReconcileAction::RemoveLearner(NodeId(*removable_node)))
 }
 
-/// Gives the control group one voter per site once there are three sites. Until then the bootstrap
-/// node is the only voter, because a second voter without a third would only add a way to lose the
-/// quorum.
+/// Gives the control group one voter per site, or a single voter while there are fewer than three.
 fn voters(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
     let wanted: BTreeSet<u64> = control_voters(state).values().map(|node| node.0).collect();
-    if wanted.len() < VOTING_SITES_MIN || (wanted == observed.voters && !observed.is_joint) {
+    if wanted.is_empty() || (wanted == observed.voters && !observed.is_joint) {
         return None;
     }
     let ready = |id: &u64| observed.voters.contains(id) || observed.learners.contains(id);
@@ -145,8 +155,17 @@ fn voters(state: &ControlState, observed: &ControlObservation) -> Option<Reconci
             || (observed.lagging.contains(id) && !observed.voters.contains(id))
     };
     let has_quorum = wanted.difference(&observed.lagging).count() > wanted.len() / 2;
-    (has_quorum && !wanted.iter().any(is_unavailable) && wanted.iter().all(ready))
-        .then_some(ReconcileAction::SetVoters(wanted))
+    if !has_quorum || wanted.iter().any(is_unavailable) || !wanted.iter().all(ready) {
+        return None;
+    }
+    // The only voter must lead before the others give up their votes.
+    Some(match sole_voter(state).filter(|voter| voter.0 != observed.leader) {
+        None => ReconcileAction::SetVoters(wanted),
+        Some(voter) if observed.voters.contains(&voter.0) && !observed.is_joint => {
+            ReconcileAction::TransferLeadership(voter)
+        }
+        Some(voter) => ReconcileAction::SetVoters([voter.0, observed.leader].into()),
+    })
 }
 
 /// Creates a cell for each site, starting with the sites that have a control group voter, or one
@@ -245,4 +264,12 @@ fn removable_node(state: &ControlState, observed: &ControlObservation) -> Option
     let mut leaving = state.member_nodes().filter(|(_, node)| !node.is_active());
     let (id, _) = leaving.find(|(id, _)| !votes(*id) && !observed.handing_over.contains(id))?;
     Some(ReconcileAction::RemoveNode(id))
+}
+
+fn finish_retirement(
+    state: &ControlState,
+    observed: &ControlObservation,
+) -> Option<ReconcileAction> {
+    let (site, successor) = state.vacated_site().filter(|_| !observed.region_move_backoff)?;
+    Some(ReconcileAction::FinishRetirement { site: site.clone(), successor: successor.clone() })
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use control_state::{CONTROL_GROUP, ControlStateWatch};
-use forward::discovery::Discovery;
+use forward::discovery::{Discovery, OwnAddress};
 use forward::{Forwarder, millis};
 use platform::Env;
 use ports::LeaderClient;
@@ -64,15 +64,20 @@ pub async fn sync_peer_addresses(
 pub async fn announce(
     env: Env,
     local_id: u64,
-    advertised: AdvertisedAddresses,
+    api_address: OwnAddress,
     discovery: Discovery,
     stop: CancellationToken,
 ) {
     let (mut control, forwarder) = (discovery.control.clone(), &discovery.forwarder);
+    // The sites' addresses are records, whose changes are not changes of the state.
+    let mut revisions = control.record_revisions();
     let announce_loop = async {
         loop {
+            revisions.mark_unchanged();
+            let state = control.latest_and_mark_seen();
+            let advertised =
+                AdvertisedAddresses { api: api_address(), peer: (discovery.peer_address)() };
             let outdated = {
-                let state = control.latest_and_mark_seen();
                 let node = state.nodes.get(&NodeId(local_id)).filter(|node| {
                     node.addresses.api != advertised.api
                         || node.addresses.peer != advertised.peer
@@ -92,8 +97,12 @@ pub async fn announce(
                 tokio::time::sleep(DUPLICATE_RETRY_DELAY).await;
             } else if outdated.is_some() && !announce_once(local_id, &advertised, forwarder).await {
                 tokio::time::sleep(env.random.jitter(ANNOUNCE_RETRY_DELAY, 0.5)).await;
-            } else if control.changed().await.is_err() {
-                return;
+            } else {
+                tokio::select! {
+                    biased;
+                    changed = control.changed() => if changed.is_err() { return },
+                    Ok(()) = revisions.changed() => {}
+                }
             }
         }
     };

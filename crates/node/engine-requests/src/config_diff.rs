@@ -259,6 +259,7 @@ mod tests {
         };
         RoutingConfig {
             tenant: TenantId::new("default").expect("valid name"),
+            former_sites: BTreeMap::new(),
             sites: BTreeMap::new(),
             skills: BTreeMap::new(),
             languages: BTreeMap::new(),

@@ -11,6 +11,7 @@
 //! directory can take the address of a running node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use control_state::ControlStateWatch;
@@ -34,6 +35,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of addresses in each step of a search: an old and a new one for each of 64 nodes.
 const ADDRESSES_MAX: usize = 2 * topology::state::NODES_MAX;
 
+/// Returns a `host:port` that this node advertises now. It changes when the node's site gets an address.
+pub type OwnAddress = Arc<dyn Fn() -> String + Send + Sync>;
+
 /// The responses of one search, by the address that was called.
 type Responses = BTreeMap<String, DiscoverResponse>;
 
@@ -47,7 +51,7 @@ pub struct Discovery {
     /// The addresses in `cluster.join`.
     pub seeds: Vec<String>,
     /// The advertised address of this node's peer listener.
-    pub peer_address: String,
+    pub peer_address: OwnAddress,
 }
 
 impl Discovery {
@@ -62,7 +66,7 @@ impl Discovery {
     pub async fn finds_duplicate_at(&self, address: &str) -> bool {
         self.probe(address).await.is_some_and(|response| {
             response.node_id == self.forwarder.local_node_id().0
-                && response.peer_address != self.peer_address
+                && response.peer_address != (self.peer_address)()
         })
     }
 
@@ -91,7 +95,7 @@ impl Discovery {
     fn is_settled(&self, state: &ControlState) -> bool {
         let local = self.forwarder.local_node_id();
         let own = state.nodes.get(&local);
-        own.is_some_and(|own| own.addresses.peer == self.peer_address)
+        own.is_some_and(|own| own.addresses.peer == (self.peer_address)())
             && state.member_nodes().all(|(id, _)| id == local || self.forwarder.is_connected(id.0))
     }
 
@@ -101,13 +105,13 @@ impl Discovery {
         let state = self.control.latest();
         known.extend(state.member_nodes().map(|(_, node)| node.addresses.peer.clone()));
         known.extend(self.forwarder.shared.directory.addresses());
-        known.remove(&self.peer_address);
+        known.remove(&(self.peer_address)());
         let mut responses = self.probe_all(&known).await;
         let named = responses.values().flat_map(|response| {
             std::iter::once(&response.peer_address).chain(&response.other_addresses)
         });
         let named: BTreeSet<String> = named
-            .filter(|address| !known.contains(*address) && **address != self.peer_address)
+            .filter(|address| !known.contains(*address) && **address != (self.peer_address)())
             .take(ADDRESSES_MAX)
             .cloned()
             .collect();
@@ -142,7 +146,7 @@ impl Discovery {
         let shared = &self.forwarder.shared;
         let request = DiscoverRequest {
             cluster_id: shared.identity.cluster_id.clone(),
-            peer_address: self.peer_address.clone(),
+            peer_address: (self.peer_address)(),
         };
         let call = async {
             let channel = link::channel(shared.env.network.clone(), address.to_owned()).await;

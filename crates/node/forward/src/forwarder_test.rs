@@ -331,7 +331,7 @@ impl ForwardFixture {
         });
         self.connected_edges.push(connected_edges.clone());
         let forwards = ForwardHandler {
-            peer_address: String::new(),
+            peer_address: Arc::new(String::new),
             forwarder: forwarder.clone(),
             connected_edges,
             control: self.control.subscribe().into(),

@@ -391,7 +391,8 @@ impl Forwarder {
 
 #[async_trait::async_trait]
 impl LeaderClient for Forwarder {
-    async fn call(&self, call: ForwardCall) -> CallResult {
+    async fn call(&self, mut call: ForwardCall) -> CallResult {
+        attach_trace(&mut call);
         let deadline = Instant::now() + call_timeout(&call);
         // No other node, and no later term, may execute these.
         if call.term != 0 || call.is_replica_read {
@@ -438,6 +439,13 @@ impl LeaderClient for Forwarder {
                 opened => return opened,
             }
         }
+    }
+}
+
+/// Makes a call continue the trace of the future that sends it.
+fn attach_trace(call: &mut ForwardCall) {
+    if let Some(trace) = platform::trace::current() {
+        call.traceparent = trace.to_string();
     }
 }
 

@@ -17,7 +17,7 @@ use requests::{StatsDetail, errors};
 use tokio::time::{Instant, timeout_at};
 
 use super::conn::CallFailure;
-use super::{Forwarder, NODE_CONN_WAIT, millis, timeout_refusal};
+use super::{Forwarder, NODE_CONN_WAIT, attach_trace, millis, timeout_refusal};
 
 impl Forwarder {
     /// Fetches a node's own status, with `within` as the timeout.
@@ -62,10 +62,11 @@ impl Forwarder {
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
         let conn = self.wait_for_conn(node, Instant::now() + NODE_CONN_WAIT).await?;
-        let call = ForwardCall {
+        let mut call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
             ..call
         };
+        attach_trace(&mut call);
         let on_timeout = timeout_refusal(&call);
         match timeout_at(deadline, conn.call(call)).await {
             Ok(Ok(answer)) => Some(answer),

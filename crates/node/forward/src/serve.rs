@@ -55,7 +55,7 @@ pub struct ForwardHandler {
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
     /// The advertised address of this node's peer listener.
-    pub peer_address: String,
+    pub peer_address: crate::discovery::OwnAddress,
     /// The edges that are connected to this node.
     pub connected_edges: ConnectedEdges,
     /// The control state of the local replica.
@@ -289,7 +289,8 @@ impl ForwardService for ForwardHandler {
             let refusal = errors::wrong_cluster(local, &caller.cluster_id);
             return Err(errors::status(refusal));
         }
-        let response = self.forwarder.respond_to_discovery(&self.peer_address, caller.peer_address);
+        let own_address = (self.peer_address)();
+        let response = self.forwarder.respond_to_discovery(&own_address, caller.peer_address);
         Ok(Response::new(response))
     }
 

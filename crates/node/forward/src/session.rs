@@ -17,6 +17,7 @@ use std::task::{Context, Poll};
 use futures::future::Either;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use platform::trace::TraceContext;
 use platform::{Executor, mailbox};
 use ports::{ClientStream, OpenedStream, ResponseStream, Scope, StreamRequest, StreamResponse};
 use proto_api::v1::Refusal;
@@ -239,7 +240,10 @@ impl ForwardSession {
         let (handler, out, edge) = (self.handler.clone(), self.out.clone(), self.edge);
         let answering = async move {
             let scope = Scope::request("forwarded", unary.session.clone().map(Into::into));
-            let frame = match scope.run(handler.handle_call(edge, unary)).await {
+            let trace = TraceContext::parse_sampled(&unary.traceparent);
+            let tracer = &handler.forwarder.shared.env.tracer;
+            let handling = tracer.in_trace(trace, scope.run(handler.handle_call(edge, unary)));
+            let frame = match handling.await {
                 Ok(response) => forward_response::Frame::Reply(response),
                 Err(refusal) => forward_response::Frame::Failed(refusal),
             };

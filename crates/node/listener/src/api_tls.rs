@@ -1,9 +1,10 @@
-//! TLS for the API port, with a certificate that can be replaced at runtime.
+//! TLS for the API port, with certificates that can be replaced at runtime.
 //!
 //! The protocol versions and ciphers match Mozilla's intermediate configuration. A handshake runs
 //! when its connection is first read. It therefore never delays the accept loop, and it is subject
 //! to the connection limit and the handshake timeout.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -27,53 +28,74 @@ use tokio_rustls::{Accept, TlsAcceptor};
 /// The protocol with which a certificate authority validates a host name (RFC 8737).
 const ACME_PROTOCOL: &[u8] = b"acme-tls/1";
 
-/// The certificate that answers the current ACME challenge, if there is one.
-type Challenge = Arc<Mutex<Option<Arc<CertifiedKey>>>>;
+/// The certificates that a client selects with the server name (SNI), by host name in lowercase.
+#[derive(Debug, Default)]
+struct Hosts {
+    served: BTreeMap<String, Arc<CertifiedKey>>,
+    challenges: BTreeMap<String, Arc<CertifiedKey>>,
+}
 
-/// The certificate and key of the API port. Clones share them.
+/// The certificates and keys of the API port. Clones share them.
 #[derive(Clone)]
 pub struct ApiTls {
     acceptor: Arc<Mutex<TlsAcceptor>>,
-    challenge: Challenge,
+    hosts: Arc<Mutex<Hosts>>,
 }
 
 impl ApiTls {
-    /// Loads a certificate chain and its private key, both in PEM format.
+    /// Loads the default certificate chain and its private key, both in PEM format.
     ///
     /// # Errors
     /// Fails if either is malformed, or if the key does not belong to the first certificate.
     pub fn new(chain: &[u8], key: &[u8]) -> io::Result<Self> {
-        let challenge = Challenge::default();
-        let acceptor = Arc::new(Mutex::new(acceptor(chain, key, &challenge)?));
-        Ok(Self { acceptor, challenge })
+        let hosts = Arc::default();
+        let acceptor = Arc::new(Mutex::new(acceptor(chain, key, &hosts)?));
+        Ok(Self { acceptor, hosts })
     }
 
-    /// Uses another certificate for new connections.
+    /// Uses another default certificate for new connections.
     ///
     /// # Errors
     /// Fails like [`ApiTls::new`]. The previous certificate then stays in use.
     pub fn replace(&self, chain: &[u8], key: &[u8]) -> io::Result<()> {
-        *self.acceptor.lock() = acceptor(chain, key, &self.challenge)?;
+        *self.acceptor.lock() = acceptor(chain, key, &self.hosts)?;
         Ok(())
     }
 
-    /// Shows a certificate to the clients that ask for the protocol `acme-tls/1`, until
+    /// Shows a certificate in place of the default one to the clients that ask for `host`.
+    ///
+    /// # Errors
+    /// Fails like [`ApiTls::new`]. The previous certificate then stays in use.
+    pub fn serve_host(&self, host: &str, chain: &[u8], key: &[u8]) -> io::Result<()> {
+        self.hosts.lock().served.insert(host.to_owned(), certified_key(chain, key)?);
+        Ok(())
+    }
+
+    /// Forgets the certificates of the hosts for which `keep` returns false.
+    pub fn retain_hosts(&self, keep: impl Fn(&str) -> bool) {
+        self.hosts.lock().served.retain(|host, _| keep(host));
+    }
+
+    /// Shows a certificate to the clients that ask for `host` and the protocol `acme-tls/1`, until
     /// [`Self::end_challenge`]. Other clients are not affected.
     ///
     /// # Errors
     /// Fails if the certificate or the key is malformed.
-    pub fn begin_challenge(&self, certificate: &[u8], key: &[u8]) -> io::Result<()> {
+    pub fn begin_challenge(&self, host: &str, certificate: &[u8], key: &[u8]) -> io::Result<()> {
         let (chain, key) = parse(certificate, key)?;
         // `CertifiedKey::from_der` would refuse the challenge's critical extension.
         let key =
             default_provider().key_provider.load_private_key(key).map_err(io::Error::other)?;
-        *self.challenge.lock() = Some(Arc::new(CertifiedKey::new(chain, key)));
+        self.hosts
+            .lock()
+            .challenges
+            .insert(host.to_owned(), Arc::new(CertifiedKey::new(chain, key)));
         Ok(())
     }
 
-    /// Refuses the protocol `acme-tls/1` again.
-    pub fn end_challenge(&self) {
-        *self.challenge.lock() = None;
+    /// Refuses the protocol `acme-tls/1` for `host` again.
+    pub fn end_challenge(&self, host: &str) {
+        self.hosts.lock().challenges.remove(host);
     }
 
     /// Returns a listener whose connections are encrypted.
@@ -85,17 +107,19 @@ impl ApiTls {
 
 #[derive(Debug)]
 struct Certificates {
-    served: Arc<CertifiedKey>,
-    challenge: Challenge,
+    default: Arc<CertifiedKey>,
+    hosts: Arc<Mutex<Hosts>>,
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let host = hello.server_name().unwrap_or_default().to_ascii_lowercase();
+        let hosts = self.hosts.lock();
         let mut protocols = hello.alpn().into_iter().flatten();
         if protocols.any(|protocol| protocol == ACME_PROTOCOL) {
-            self.challenge.lock().clone()
+            hosts.challenges.get(&host).cloned()
         } else {
-            Some(self.served.clone())
+            Some(hosts.served.get(&host).unwrap_or(&self.default).clone())
         }
     }
 }
@@ -113,11 +137,14 @@ fn parse(
     Ok((chain, key))
 }
 
-fn acceptor(chain: &[u8], key: &[u8], challenge: &Challenge) -> io::Result<TlsAcceptor> {
+fn certified_key(chain: &[u8], key: &[u8]) -> io::Result<Arc<CertifiedKey>> {
     let (chain, key) = parse(chain, key)?;
+    CertifiedKey::from_der(chain, key, &default_provider()).map(Arc::new).map_err(io::Error::other)
+}
+
+fn acceptor(chain: &[u8], key: &[u8], hosts: &Arc<Mutex<Hosts>>) -> io::Result<TlsAcceptor> {
+    let certificates = Certificates { default: certified_key(chain, key)?, hosts: hosts.clone() };
     let provider = Arc::new(default_provider());
-    let served = CertifiedKey::from_der(chain, key, &provider).map_err(io::Error::other)?;
-    let certificates = Certificates { served: Arc::new(served), challenge: challenge.clone() };
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?

@@ -1,6 +1,8 @@
 //! The liveness and readiness that a node reports to gRPC health checks.
 
 use tonic_health::ServingStatus;
+use tonic_health::pb::health_server::Health as _;
+use tonic_health::pb::{HealthCheckRequest, health_check_response};
 use tonic_health::server::{HealthReporter, HealthService};
 
 /// The health check name that reports whether the process is responsive and does not need a restart.
@@ -37,6 +39,13 @@ impl Health {
     /// Returns the gRPC health service that reports this status.
     pub fn service(&self) -> HealthService {
         HealthService::from_health_reporter(self.reporter.clone())
+    }
+
+    /// Returns true while the node accepts client calls.
+    pub async fn is_ready(&self) -> bool {
+        let request = tonic::Request::new(HealthCheckRequest { service: READINESS.to_owned() });
+        let serving = health_check_response::ServingStatus::Serving;
+        self.service().check(request).await.is_ok_and(|answer| answer.get_ref().status() == serving)
     }
 
     /// Fails the liveness check from now on, because only a restart can help the node.

@@ -43,8 +43,9 @@ use platform::{
     BoxConn, ConnPurpose, Executor, Listener, PeerSecurity, PreambleError, Random, ResourceUsage,
     Throttle,
 };
+use requests::call_log::{CallLog, CallRecord};
 use requests::limits::CONNECTIONS_MAX;
-use requests::metrics::{RpcMetrics, StatusOverride};
+use requests::metrics::RpcMetrics;
 use requests::network::network_of;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -216,6 +217,7 @@ pub struct ServiceSet {
     /// The services, by request path.
     pub routes: Routes,
     /// Metrics for calls that the listener refuses itself. The services record all other calls.
+    /// With metrics, each call also gets an ID and is logged.
     pub metrics: Option<Arc<RpcMetrics>>,
     /// The executor that runs their connections and calls.
     pub executor: Executor,
@@ -254,6 +256,7 @@ struct ListenerShared {
     aborting: CancellationToken,
     /// Throttles warnings about refused connections.
     refusal_log_throttle: Throttle,
+    call_log: Arc<CallLog>,
 }
 
 impl Server {
@@ -274,11 +277,13 @@ impl Server {
             max_age: limits.max_age,
         });
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let random = random.fork();
         let shared = Arc::new(ListenerShared {
             callers,
             limits,
             runtime_limits: runtime_limits.subscribe(),
-            random: random.fork(),
+            call_log: CallLog::new(random.fork()),
+            random,
             draining: draining.token().clone(),
             aborting: aborting.token().clone(),
             refusal_log_throttle: Throttle::default(),
@@ -581,7 +586,7 @@ async fn serve_http2(
         .keep_alive_interval(Some(limits.keepalive_interval))
         .keep_alive_timeout(limits.keepalive_timeout)
         .max_send_buf_size(SEND_BUFFER_BYTES);
-    let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
+    let answering = CallHandler::new(services.routes, services.metrics, shared, slot, from);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
     drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot);
 }
@@ -600,7 +605,7 @@ async fn serve_http1(
         // This timer also runs between requests.
         .header_read_timeout(HTTP1_IDLE_TIMEOUT)
         .max_buf_size(64 * 1024);
-    let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
+    let answering = CallHandler::new(services.routes, services.metrics, shared, slot, from);
     let requested = Notify::new();
     let service = service_fn(|request| {
         requested.notify_one();
@@ -653,6 +658,7 @@ fn failure_response(status: tonic::Status, is_grpc: bool) -> Response<Body> {
 struct CallHandler {
     routes: Routes,
     metrics: Option<Arc<RpcMetrics>>,
+    call_log: Arc<CallLog>,
     activity: Activity,
     from: SocketAddr,
     calls: Arc<Semaphore>,
@@ -664,13 +670,15 @@ impl CallHandler {
     fn new(
         routes: Routes,
         metrics: Option<Arc<RpcMetrics>>,
-        limits: &ListenerLimits,
+        shared: &ListenerShared,
         slot: &Slot,
         from: SocketAddr,
     ) -> Self {
+        let limits = &shared.limits;
         Self {
             routes,
             metrics,
+            call_log: shared.call_log.clone(),
             activity: slot.activity.clone(),
             from,
             calls: Arc::new(Semaphore::new(limits.calls)),
@@ -683,15 +691,33 @@ impl CallHandler {
     /// memory for the lifetime of the stream.
     fn handle_boxed(self, request: Request<Incoming>) -> BoxFuture<'static, HttpResult> {
         self.activity.record_call();
-        self.handle(request).boxed()
+        let path = request.uri().path();
+        let record = self.metrics.as_ref().map(|metrics| self.call_log.begin(metrics, path));
+        Box::pin(async move {
+            let mut response = self.handle(request, record.as_ref()).await?;
+            if let Some(record) = record {
+                record.respond(&mut response);
+            }
+            Ok(response)
+        })
     }
 
     /// Handles one call, or refuses it if the connection has too many in flight. The timeout keeps
     /// an incomplete request from holding resources.
-    async fn handle(mut self, mut request: Request<Incoming>) -> HttpResult {
+    async fn handle(
+        mut self,
+        mut request: Request<Incoming>,
+        record: Option<&CallRecord>,
+    ) -> HttpResult {
         let content_type = request.headers().get(http::header::CONTENT_TYPE);
         let is_grpc =
             content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+        let fail = |status: tonic::Status| {
+            if let Some(record) = record {
+                record.set_code(status.code());
+            }
+            failure_response(status, is_grpc)
+        };
         let Ok(_permit) = self.calls.try_acquire() else {
             let refused =
                 requests::errors::exhausted("concurrent calls on this connection", self.limit);
@@ -699,21 +725,22 @@ impl CallHandler {
             if let Some(metrics) = &self.metrics {
                 metrics.count_refused(request.uri().path(), status.code());
             }
-            return Ok(failure_response(status, is_grpc));
+            return Ok(fail(status));
         };
-        let verdict = StatusOverride::default();
-        request.extensions_mut().insert(verdict.clone());
+        if let Some(record) = record {
+            request.extensions_mut().insert(record.clone());
+        }
         request.extensions_mut().insert(RemoteAddress(self.from));
         request.extensions_mut().insert(self.activity.clone());
+        let mut limit = self.timeout;
+        if request.method() == http::Method::PUT && !is_grpc {
+            limit += requests::limits::FILE_TRANSFER_WAIT;
+        }
         let mut answering = std::pin::pin!(self.routes.call(request));
-        match tokio::time::timeout(self.timeout, answering.as_mut()).await {
+        match tokio::time::timeout(limit, answering.as_mut()).await {
             Ok(answered) => answered,
-            Err(_) => {
-                let status = requests::errors::status(requests::errors::outcome_unknown());
-                // The service's future is dropped next, and records this status in the metrics.
-                verdict.set(status.code());
-                Ok(failure_response(status, is_grpc))
-            }
+            // The service's future is dropped next, and records this status in the metrics.
+            Err(_) => Ok(fail(requests::errors::status(requests::errors::outcome_unknown()))),
         }
     }
 }

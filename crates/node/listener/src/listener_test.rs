@@ -405,3 +405,17 @@ async fn clients_stay_within_their_share_of_the_current_open_file_limit() {
     usage.0.store(1_024, Ordering::Relaxed);
     assert!(call(&env, address, None).await.is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn upload_outlasts_the_timeout_of_a_call() {
+    use requests::limits::{FILE_TRANSFER_WAIT, SERVER_CALL_WAIT};
+    let env = memory::env(1);
+    let (_server, address) = server_of(&env, bounds(), silent().0, None).await;
+    let mut caller = env.network.dial(&address.to_string()).await.unwrap();
+    let head =
+        b"PUT /files/x HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+    caller.write_all(head).await.unwrap();
+    let start = Instant::now();
+    caller.read_to_end(&mut Vec::new()).await.unwrap();
+    assert_eq!(start.elapsed(), FILE_TRANSFER_WAIT + SERVER_CALL_WAIT);
+}

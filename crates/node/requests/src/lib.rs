@@ -13,6 +13,7 @@
 
 pub mod bot_records;
 pub mod budget;
+pub mod call_log;
 pub mod customer_access;
 pub mod customer_records;
 pub mod disk_room;

@@ -60,15 +60,14 @@ pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
 /// `limits.connections`.
 pub const CONNECTIONS_MAX: usize = 131_072;
 /// The number of client connections that a node accepts by default, however little memory it has.
-pub const CONNECTIONS_MIN: usize = 4_096;
+pub const CONNECTIONS_MIN: usize = 2_048;
+/// The memory that a node is assumed to have if the system does not say, in bytes.
+const ASSUMED_MEMORY_BYTES: u64 = 1 << 30;
 /// The memory that a node must have for each client connection that it accepts by default, in
 /// bytes. At an estimated 64 KiB for a connection with TLS, connections use a quarter of it.
 const MEMORY_PER_CONNECTION_BYTES: u64 = 256 * 1024;
-/// Upper bound on the client streams of a node: two for each connection.
+/// Upper bound on the client streams of a node: two for each connection. An idle one uses about 20 KB.
 pub const STREAMS_MAX: usize = 2 * CONNECTIONS_MAX;
-/// The number of client streams that a node accepts, however little memory it has. An idle stream
-/// uses about 20 KB, so 20,000 use 400 MB.
-const STREAMS_MIN: usize = 20_000;
 /// Maximum number of refusals that the edge itself produced and that a stream's client has not yet
 /// read. At the limit, the edge stops reading from the client.
 pub const STREAM_REFUSALS_MAX: usize = 16;
@@ -159,6 +158,9 @@ pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including reading its request. For a stream, it applies only until the
 /// stream has started. Twice [`UNARY_DEADLINE`], to allow as long for sending as for processing.
 pub const SERVER_CALL_WAIT: Duration = UNARY_DEADLINE.saturating_mul(2);
+/// How long a client may take to send or receive a file. A `PUT` request, which uploads one, has
+/// this time in addition to [`SERVER_CALL_WAIT`].
+pub const FILE_TRANSFER_WAIT: Duration = Duration::from_secs(120);
 /// Timeout for receiving the body of a unary request.
 pub const REQUEST_BODY_WAIT: Duration = SERVER_CALL_WAIT.saturating_sub(UNARY_DEADLINE);
 /// Timeout for setting up a connection, including the TLS handshake.
@@ -170,13 +172,13 @@ pub fn client_connections(configured: u32, memory_bytes: Option<u64>) -> usize {
     if configured > 0 {
         return configured as usize;
     }
-    let fitting = memory_bytes.unwrap_or(0) / MEMORY_PER_CONNECTION_BYTES;
+    let fitting = memory_bytes.unwrap_or(ASSUMED_MEMORY_BYTES) / MEMORY_PER_CONNECTION_BYTES;
     usize::try_from(fitting).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
 }
 
 /// Returns how many client streams a node accepts if it accepts `connections` client connections.
 pub fn client_streams(connections: usize) -> usize {
-    connections.saturating_mul(2).clamp(STREAMS_MIN, STREAMS_MAX)
+    connections.saturating_mul(2).min(STREAMS_MAX)
 }
 
 /// Returns the maximum gap between two messages on a statistics stream with the interval `every`.
@@ -213,11 +215,11 @@ mod tests {
     #[test]
     fn client_limits_follow_the_memory() {
         assert_eq!(client_connections(0, None), 4_096);
-        assert_eq!(client_connections(0, Some(512 << 20)), 4_096);
+        assert_eq!(client_connections(0, Some(256 << 20)), 2_048);
         assert_eq!(client_connections(0, Some(4 << 30)), 16_384);
         assert_eq!(client_connections(0, Some(1 << 40)), CONNECTIONS_MAX);
         assert_eq!(client_connections(7, Some(4 << 30)), 7);
-        assert_eq!([7, 16_384].map(client_streams), [20_000, 32_768]);
+        assert_eq!([2_048, 16_384].map(client_streams), [4_096, 32_768]);
     }
 
     #[test]

@@ -25,6 +25,8 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
+use crate::call_log::CallRecord;
+
 /// Counter of completed calls, by status code.
 pub const REQUESTS: MetricDesc = MetricDesc {
     name: "antiphon_rpc_requests_total",
@@ -76,6 +78,22 @@ const CODES: [&str; 17] = [
 ];
 /// The service and method label for unknown paths.
 pub const OTHER: &str = "other";
+
+pub(crate) fn code_name(code: Code) -> &'static str {
+    CODES[code as usize]
+}
+
+/// Returns true if a call has failed through no fault of its client.
+pub(crate) fn is_server_error(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Unknown
+            | Code::DeadlineExceeded
+            | Code::Internal
+            | Code::Unavailable
+            | Code::DataLoss
+    )
+}
 
 /// The metrics of one RPC method.
 #[derive(Debug)]
@@ -171,32 +189,17 @@ impl RpcMetrics {
     }
 
     /// Returns the index in `methods` for a request path.
-    fn find(&self, path: &str) -> Option<usize> {
+    pub(crate) fn find(&self, path: &str) -> Option<usize> {
         self.methods.binary_search_by(|method| method.path.as_str().cmp(path)).ok()
+    }
+
+    /// Returns the request path for an index from [`Self::find`].
+    pub(crate) fn path_of(&self, method: usize) -> &str {
+        &self.methods[method].path
     }
 
     fn at(&self, found: Option<usize>) -> &MethodMetrics {
         found.map_or(&self.other, |at| &self.methods[at])
-    }
-}
-
-/// The status code to count for a call that the API listener ended itself, in place of the
-/// service's response.
-///
-/// It is stored in the request extensions and must be set before the service future is dropped.
-/// Otherwise a dropped call is counted as canceled by the client.
-#[derive(Debug, Clone, Default)]
-pub struct StatusOverride(Arc<OnceLock<Code>>);
-
-impl StatusOverride {
-    /// Sets the status code of the call. Only the first value is kept.
-    pub fn set(&self, code: Code) {
-        // Later values are ignored.
-        let _ = self.0.set(code);
-    }
-
-    fn get(&self) -> Option<Code> {
-        self.0.get().copied()
     }
 }
 
@@ -247,7 +250,7 @@ where
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         // If the call is dropped before it has a status, it is counted as canceled.
         let mut call = CallTracker::begin(&self.layer, request.uri().path(), request.headers());
-        call.status_override = request.extensions().get().cloned();
+        call.record = request.extensions().get().cloned();
         // Make this span the parent of all downstream spans.
         if let Some(span) = &call.span
             && let Ok(ours) = HeaderValue::try_from(span.trace().to_string())
@@ -275,8 +278,8 @@ struct CallTracker {
     counted: bool,
     /// True if the client sent a valid `traceparent` header.
     has_trace_parent: bool,
-    /// The status code to count instead of the service's if the API listener ends the call itself.
-    status_override: Option<StatusOverride>,
+    /// The listener's record of the call, which has the status code if the listener has ended it.
+    record: Option<CallRecord>,
     /// The span of a traced unary call. Streams have one span per message instead.
     span: Option<ActiveSpan>,
 }
@@ -290,7 +293,7 @@ impl CallTracker {
             started_at: Instant::now(),
             counted: false,
             has_trace_parent: false,
-            status_override: None,
+            record: None,
             span: None,
         };
         if layer.tracer.is_enabled() && layer.metrics.at(method).is_unary {
@@ -304,6 +307,9 @@ impl CallTracker {
     /// Counts the call if these headers or trailers contain its status.
     fn observe_headers(&mut self, headers: &HeaderMap) {
         if let Some(status) = Status::from_header_map(headers) {
+            if let Some(record) = &self.record {
+                record.note_reason(headers);
+            }
             self.end(status.code());
         }
     }
@@ -312,16 +318,11 @@ impl CallTracker {
         if std::mem::replace(&mut self.counted, true) {
             return;
         }
+        let code = self.record.as_ref().map_or(code, |record| record.set_code(code));
         let metrics = self.layer.metrics.clone();
         let method = metrics.at(self.method);
         metrics.count(method, code);
         let duration = self.started_at.elapsed();
-        tracing::debug!(
-            path = method.path,
-            ?code,
-            took_ms = duration.as_secs_f64() * 1_000.0,
-            "call completed"
-        );
         if method.is_unary {
             let labels = [&method.service, &method.method];
             let series = || metrics.durations.with_label_values(&labels);
@@ -334,21 +335,18 @@ impl CallTracker {
     /// Ends the call's span. A call that failed because of a server error gets a span even if it
     /// was not sampled.
     fn end_span(&mut self, code: Code, method: &MethodMetrics) {
-        let is_server_error = matches!(
-            code,
-            Code::Unknown
-                | Code::DeadlineExceeded
-                | Code::Internal
-                | Code::Unavailable
-                | Code::DataLoss
-        );
+        let is_server_error = is_server_error(code);
         let tracer = &self.layer.tracer;
         let mut span = self.span.take();
         if span.is_none() && is_server_error && !self.has_trace_parent {
             span = tracer.start_backdated_span(self.started_at, &method.path, SpanKind::Server);
         }
         if let Some(span) = &mut span {
-            let name = CODES.get(code as usize).copied().unwrap_or(OTHER);
+            if let Some(record) = &self.record {
+                record.set_trace(span.trace());
+                span.set_text("antiphon.call_id", record.id());
+            }
+            let name = code_name(code);
             span.set_text("rpc.response.status_code", name);
             if is_server_error {
                 span.set_error(name);
@@ -359,8 +357,7 @@ impl CallTracker {
 
 impl Drop for CallTracker {
     fn drop(&mut self) {
-        let status_override = self.status_override.as_ref().and_then(StatusOverride::get);
-        self.end(status_override.unwrap_or(Code::Cancelled));
+        self.end(Code::Cancelled);
     }
 }
 

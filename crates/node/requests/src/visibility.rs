@@ -138,7 +138,7 @@ pub fn may_see(
     };
     let site = match (request.site, account) {
         ("", Some(account)) => account.site.as_str(),
-        (site, _) => site,
+        (site, _) => config.map_or(site, |config| config.current_site(site)),
     };
     let profile = |agent: &str| config.and_then(|config| agent_profile(config, agent));
     let residency = account.map(|account| &account.residency).or(request.last_residency);

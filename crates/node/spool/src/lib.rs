@@ -208,7 +208,7 @@ impl Spool {
         sender: &Principal,
     ) -> Option<Refusal> {
         let conversation = requests::validate::conversation(&message.conversation_id).ok()?;
-        match self.0.cells.voting_replica(conversation.cell) {
+        match self.0.cells.serving_replica(conversation.cell) {
             Some(_) => self.spool_if_allowed(message, sender).await,
             None => self.delegate(conversation.cell, message, sender).await,
         }
@@ -241,7 +241,7 @@ impl Spool {
 
     /// Returns the queue of the thread's open conversation, if the local replica has one.
     fn open_conversation_queue(&self, home: CellId, open: &Open) -> Option<QueueId> {
-        let cell = self.0.cells.voting_replica(home)?;
+        let cell = self.0.cells.serving_replica(home)?;
         cell.view.with(|cell, _| queue_of_open(cell, open))
     }
 
@@ -339,7 +339,7 @@ impl Spool {
         sender: &Principal,
     ) -> Option<OpenRequest> {
         let id = requests::validate::conversation(&message.conversation_id).ok()?;
-        let cell = self.0.cells.voting_replica(id.cell)?;
+        let cell = self.0.cells.serving_replica(id.cell)?;
         let found = cell.view.with(|cell, _| spoolable_conversation(cell, id).map(opening))?;
         Some(OpenRequest { request_id: message.request_id.clone(), ..on_behalf_of(sender, found)? })
     }

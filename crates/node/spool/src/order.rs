@@ -84,7 +84,7 @@ impl Spool {
     /// Returns the customer of a conversation, from the local replica or from a spooled message.
     fn conversation_customer(&self, conversation: &str) -> Option<CustomerRef> {
         let id = requests::validate::conversation(conversation).ok()?;
-        let known = self.0.cells.voting_replica(id.cell).and_then(|cell| {
+        let known = self.0.cells.serving_replica(id.cell).and_then(|cell| {
             cell.view.with(|cell, _| {
                 let found = cell.state().conversation(id)?;
                 Some((found.account.to_string(), found.customer.to_string()))

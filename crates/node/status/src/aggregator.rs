@@ -116,6 +116,9 @@ impl ClusterAdmin for StatusAggregator {
         for group in &mut status.groups {
             super::replica_reports::merge(group, &responses);
         }
+        super::copies::describe(&control, &mut status);
+        super::copying::describe(&control, &mut status);
+        super::decommission::describe_retirement(&control, &mut status);
         diagnose(&mut status);
         status
     }
@@ -241,9 +244,13 @@ impl StatusAggregator {
     fn compare_clocks(&self, reports: &BTreeMap<u64, PeerReport>) {
         let node = &self.node_status;
         let voters = node.group.status().voters;
-        let members = if voters == [node.node] && reports.is_empty() {
-            // The only voter keeps serving without its peers.
-            1
+        let hears_sole_voter = match voters[..] {
+            [voter] => voter == node.node || reports.contains_key(&voter),
+            _ => false,
+        };
+        let members = if hears_sole_voter {
+            // The only voter keeps serving without its peers, so the missing ones do not count.
+            1 + reports.len()
         } else {
             // The local replica may not know every member yet.
             node.control.latest().member_nodes().count().max(voters.len()).max(2)

@@ -161,9 +161,9 @@ impl NodeRealtimeStats {
         }
     }
 
-    /// Returns the local replicas in which this node is a voter.
+    /// Returns the local replicas that may be read.
     fn local(&self) -> Vec<Arc<LocalCell>> {
-        self.cells.voting_replicas()
+        self.cells.serving_replicas()
     }
 
     /// Returns the ID and name of every cell, with its voters in the order in which to query them.
@@ -204,6 +204,28 @@ impl NodeRealtimeStats {
     }
 }
 
+/// Returns true if neither the cluster nor its routing configuration has a site that some work names.
+pub(crate) fn is_retired(control: &ControlState, name: &str) -> bool {
+    let active = control.routing_configs.last().into_iter();
+    let configured = active.flat_map(|stored| stored.config.sites.keys());
+    !control.sites.keys().chain(configured).any(|site| site.as_str() == name)
+}
+
+/// Counts the work that began at a retired site under the home of its cell, which has taken over.
+fn without_retired_sites(
+    control: &ControlState,
+    cell: CellId,
+    mut stats: RealtimeStats,
+) -> RealtimeStats {
+    let Some(cell) = control.cells.get(&cell) else {
+        return stats;
+    };
+    for view in stats.sites.iter_mut().filter(|view| is_retired(control, &view.site)) {
+        view.site = cell.home.to_string();
+    }
+    RealtimeStats { sites: cell_handlers::convert::merge_sites(stats.sites), ..stats }
+}
+
 #[async_trait::async_trait]
 impl cell_handlers::StatsSource for NodeRealtimeStats {
     async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
@@ -219,7 +241,7 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
                         timeout(ALL_MEMBERS_TIMEOUT, request).await.ok().flatten()
                     }
                 };
-                view.ok_or(name)
+                view.map(|view| without_retired_sites(&self.control.latest(), id, view)).ok_or(name)
             }
         });
         let (mut counted, mut missing) = (Vec::new(), Vec::new());

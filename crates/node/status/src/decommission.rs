@@ -1,12 +1,38 @@
-//! Reports nodes whose decommissioning is blocked.
+//! Reports nodes whose decommissioning is blocked, and the progress of a site's retirement.
 //!
 //! This is a pure function of the control state and reachability, and each message names the node
 //! that is blocking. The `topology` crate chooses successors, and the `cells` crate moves the
 //! votes.
 
+use proto_api::v1::{GetStatusResponse, Retirement};
 use topology::ControlState;
 use topology::placement::{cells_of_node, desired_voters};
 use types::ids::NodeId;
+
+/// Adds the retirement that is in progress, if any, to a status whose groups are complete.
+pub(super) fn describe_retirement(control: &ControlState, status: &mut GetStatusResponse) {
+    let Some((site, successor)) = control.retiring_site() else {
+        return;
+    };
+    let nodes = status.nodes.iter().filter(|node| node.site == site.as_str());
+    let nodes = Vec::from_iter(nodes.map(|node| node.node.as_str()));
+    let groups = status.groups.iter().filter(|group| {
+        group.members.iter().any(|member| member.voter && nodes.contains(&member.node.as_str()))
+    });
+    let groups = Vec::from_iter(groups.map(|group| group.group.as_str()));
+    let progress = if !groups.is_empty() {
+        format!("moving its votes and data in {}", groups.join(", "))
+    } else if !nodes.is_empty() {
+        format!("copying the files of {}", nodes.join(", "))
+    } else if let Some(obstacles) = control_plane::retirement_obstacles(control) {
+        format!("waiting for an operator: {obstacles}")
+    } else {
+        format!("moving its channel accounts and agents to {successor}")
+    };
+    status.problems.push(format!("site {site} is being retired: {progress}"));
+    status.retirement =
+        Some(Retirement { site: site.to_string(), successor: successor.to_string(), progress });
+}
 
 /// Returns a message for each node that is being decommissioned but whose replacement as a voter is
 /// unreachable.

@@ -42,7 +42,10 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let few_sites = site_count_note(&status.nodes);
     let expects_redundancy = formed && few_sites.is_none();
     if formed {
-        status.notes.extend(few_sites);
+        // The `copies` module describes two sites.
+        let has_copy =
+            status.stats.iter().flat_map(|stats| &stats.sites).any(|site| site.holds_copy);
+        status.notes.extend(few_sites.filter(|_| !has_copy));
     } else {
         problems.extend(few_sites);
     }
@@ -70,7 +73,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
         (false, false) => Health::Degraded,
         (false, true) => Health::Ok,
     };
-    status.next_steps = next(status, formed);
+    status.next_steps.extend(next(status, formed));
     let remove_commands = awaited.iter().map(|node| {
         format!(
             "antiphon node remove {node}    only if the node will never return: conversations \
@@ -391,7 +394,7 @@ fn site_command(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
     let site = &view.site;
     match view.state() {
         SiteState::Down if !has_reachable_node(view, nodes) => Some(format!(
-            "antiphon site replace {site} --with SITE    only if the site will never return: \
+            "antiphon site retire {site}    only if the site will never return: \
              another site permanently takes over its work"
         )),
         SiteState::Draining => Some(format!(

@@ -10,6 +10,8 @@
 
 mod aggregator;
 pub mod cluster;
+mod copies;
+mod copying;
 mod decommission;
 mod diagnostics;
 mod fault_tolerance;
@@ -209,6 +211,7 @@ impl NodeStatus {
     fn problems(&self) -> Vec<String> {
         let mut problems = self.observations.warnings();
         problems.extend(self.problems.list());
+        problems.extend(self.env.memory.shortage(self.cells.all().len()));
         match &*self.wal.health().borrow() {
             WalHealth::Healthy => {}
             WalHealth::NoSpace { reason } => problems

@@ -31,6 +31,7 @@ use telemetry::log::NonBlockingOutput;
 use telemetry::metrics::{Histogram, MetricDesc, MetricKind, MetricsPage, Registry, register};
 use telemetry::traces::{self, Telemetry};
 use tokio::time::timeout;
+use topology::placement::standby_site;
 use topology::state::ControlState;
 use types::ids::NodeId;
 
@@ -145,6 +146,13 @@ const SITE_STATE: MetricDesc = MetricDesc {
      its own site as isolated.",
     labels: &["site", "state"],
 };
+const COPY_BEHIND: MetricDesc = MetricDesc {
+    name: "antiphon_copy_behind",
+    kind: MetricKind::Gauge,
+    help: "1 if the copy at the second of two sites does not answer or does not keep up, otherwise 0. \
+     Reported only by the group's leader, and only while there are two sites.",
+    labels: &["group", "site"],
+};
 const REPLICA_HALTED: MetricDesc = MetricDesc {
     name: "antiphon_replica_halted",
     kind: MetricKind::Gauge,
@@ -211,6 +219,7 @@ pub fn table() -> Vec<MetricDesc> {
         DISK_FREE,
         REGION_MIGRATION_PENDING,
         SITE_STATE,
+        COPY_BEHIND,
         LOG_FAILED,
         IDENTITY_CONFLICT,
         SPOOL_MESSAGES,
@@ -420,6 +429,7 @@ impl MetricsCollector {
             group.is_leader.then(|| group.reachable_voters())
         });
         self.write_follower_lag(page, &groups);
+        self.write_copies(page, &groups);
         let mut append = page.metric(&raft::metrics::APPEND_SECONDS);
         for group in &groups {
             append.histogram(&[&group.name], &group.append);
@@ -449,6 +459,18 @@ impl MetricsCollector {
             for follower in &group.status.followers {
                 let lag = group.status.last_log.saturating_sub(follower.matched);
                 lags.sample(&[&group.name, &name(follower.node)], lag);
+            }
+        }
+    }
+
+    fn write_copies(&self, page: &mut MetricsPage, groups: &[ReplicaMetrics]) {
+        let mut behind = page.metric(&COPY_BEHIND);
+        let Some((site, holder)) = standby_site(&self.status.control.latest()) else {
+            return;
+        };
+        for group in groups.iter().filter(|group| group.is_leader) {
+            if let Some(copy) = group.status.followers.iter().find(|one| one.node == holder.0) {
+                behind.sample(&[&group.name, site.as_str()], u8::from(!group.is_following(copy)));
             }
         }
     }
@@ -522,6 +544,7 @@ impl MetricsCollector {
         let led = cells.iter().filter(|cell| cell.group.leadership().borrow().is_self);
         let control = self.status.control.latest();
         led.map(|cell| CellMetrics::read(&cell.name, &cell.view, |id| control.cell_name(id)))
+            .map(|cell| cell.without_sites(|site| crate::cluster::is_retired(&control, site)))
             .collect()
     }
 }
@@ -600,10 +623,13 @@ impl ReplicaMetrics {
     /// Returns the number of voters that responded recently and keep up, including the leader.
     fn reachable_voters(&self) -> u64 {
         let answered = self.status.followers.iter().filter(|follower| {
-            self.status.voters.contains(&follower.node)
-                && self.status.is_keeping_up(follower)
-                && follower.last_ack_ms.is_some_and(|ms| ms <= REACHABLE_MS)
+            self.status.voters.contains(&follower.node) && self.is_following(follower)
         });
         1 + answered.count() as u64
+    }
+
+    fn is_following(&self, follower: &ports::FollowerStatus) -> bool {
+        self.status.is_keeping_up(follower)
+            && follower.last_ack_ms.is_some_and(|ms| ms <= REACHABLE_MS)
     }
 }

@@ -225,7 +225,7 @@ impl ReadinessMonitor {
     ///
     /// Cells are known from the control group's log, which can be read without a leader.
     fn has_leaders(&self) -> bool {
-        let cells = self.cells.voting_replicas();
+        let cells = self.cells.serving_replicas();
         let led = |cell: &Arc<cells::LocalCell>| has_leader(&cell.group);
         cells.iter().any(led) || (self.has_remote_cells() && self.quorum_probe.reaches_any_quorum())
     }
@@ -238,11 +238,11 @@ impl ReadinessMonitor {
         control.cells.values().any(|cell| !cell.is_voter(local_id))
     }
 
-    /// Returns a local voter that has yet to apply the log of a cell that works without it. A halted
+    /// Returns a local replica that has yet to apply the log of a cell that works without it. A halted
     /// one is left out, because waiting may not help it.
     fn cell_catching_up(&self) -> Option<Arc<cells::LocalCell>> {
         let quorum_timeout = self.quorum_probe.quorum_timeout();
-        self.cells.voting_replicas().into_iter().find(|cell| {
+        self.cells.serving_replicas().into_iter().find(|cell| {
             let status = cell.group.status();
             let is_caught_up = match status.committed_earlier {
                 // The replica has only just heard from its leader.
@@ -261,7 +261,7 @@ impl ReadinessMonitor {
         }
         let quorum_timeout = self.quorum_probe.quorum_timeout();
         let control = group_problem(&self.group, CONTROL_NAME, quorum_timeout);
-        let cells = self.cells.voting_replicas();
+        let cells = self.cells.serving_replicas();
         let cells = cells.iter();
         let cells = cells.map(|cell| group_problem(&cell.group, &cell.name, quorum_timeout));
         let cells: Vec<Option<String>> = cells.collect();

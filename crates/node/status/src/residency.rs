@@ -83,6 +83,7 @@ mod tests {
             failover: if name == names[2] { SiteFailover::Votes } else { SiteFailover::Inactive },
             drained: None,
             rtt_ms: BTreeMap::new(),
+            retiring_to: None,
         };
         let mut state = ControlState {
             sites: names.iter().map(|name| (site(name), known(name))).collect(),

@@ -57,6 +57,10 @@ pub struct CallError {
 /// idempotent.
 pub const REQUEST_ID: &str = "requestId";
 
+/// The metadata key that holds the ID under which the node has logged the call. It is set if the
+/// cluster has failed, as opposed to refusing the request.
+pub const CALL_ID: &str = "callId";
+
 /// Returns the name of a reason without the enum prefix, for example `NOT_LEADER`.
 pub fn reason_name(reason: ErrorReason) -> &'static str {
     let name = reason.as_str_name();
@@ -114,8 +118,8 @@ impl CallError {
         let retry_after = details.retry_info().and_then(|info| info.retry_delay);
         if let Some(info) = details.error_info().filter(|info| info.domain == DOMAIN) {
             let reason = reason_from_name(&info.reason);
-            let metadata =
-                info.metadata.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+            let mut metadata = BTreeMap::from_iter(info.metadata.clone());
+            metadata.extend(call_id_of_failure(status).map(|id| (CALL_ID.to_owned(), id)));
             return Self {
                 reason,
                 message: status.message().to_owned(),
@@ -225,6 +229,13 @@ impl CallError {
             _ => self.is_no_response(),
         }
     }
+}
+
+fn call_id_of_failure(status: &Status) -> Option<String> {
+    use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unknown};
+    let id = status.metadata().get(proto_api::CALL_ID_HEADER)?.to_str().ok()?;
+    matches!(status.code(), Unknown | DeadlineExceeded | Internal | Unavailable | DataLoss)
+        .then(|| id.to_owned())
 }
 
 fn reason_from_name(name: &str) -> ErrorReason {

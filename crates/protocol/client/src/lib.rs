@@ -78,7 +78,7 @@ pub use backoff::Backoff;
 pub use conversation_stream::{Conversation, ConversationEvent, ConversationWriter, UnsentMessage};
 pub use customer::Customer;
 pub use deps::{BoxIo, ClientDeps, Dial, Io, RandomSource, Spawn};
-pub use error::{CallError, CallErrorKind, REQUEST_ID, reason_name};
+pub use error::{CALL_ID, CallError, CallErrorKind, REQUEST_ID, reason_name};
 pub use operator::Operator;
 pub use options::{
     ATTEMPTS_MAX, CALL_BUDGET_DEFAULT, CONNECT_TIMEOUT_DEFAULT, KEEPALIVE_INTERVAL,

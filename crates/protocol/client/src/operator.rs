@@ -63,6 +63,8 @@ impl Operator {
         /// Permanently moves a site's responsibilities to other sites. Returns once the replacement
         /// has started.
         replace_site(api::ReplaceSiteRequest) -> api::ReplaceSiteResponse, Changes;
+        /// Removes a site and keeps its data. Returns once the retirement has started.
+        retire_site(api::RetireSiteRequest) -> api::RetireSiteResponse, Changes;
         /// Abandons a cell that has permanently lost its quorum.
         abandon_cell(api::AbandonCellRequest) -> api::AbandonCellResponse, Changes;
         /// Drains a node or a site. Returns once the drain has started.

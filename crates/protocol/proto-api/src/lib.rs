@@ -18,6 +18,9 @@ pub mod session;
 // The generated messages for hooks refer to those of the API as `api::v1`.
 use crate as api;
 
+/// The response header with the ID under which a node logs the call.
+pub const CALL_ID_HEADER: &str = "x-request-id";
+
 /// The encoded `FileDescriptorSet` of the public schemas, for reflection.
 pub const DESCRIPTORS: &[u8] = v1::SCHEMA.descriptors;
 

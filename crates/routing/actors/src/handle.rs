@@ -260,6 +260,11 @@ impl CellHandle {
         handle.submit(command).await
     }
 
+    /// Returns the traces behind what the cell's recent entries have caused.
+    pub fn causes(&self) -> &ports::Causes {
+        self.core.view.causes()
+    }
+
     /// Returns this node's tracer.
     pub fn tracer(&self) -> &Tracer {
         &self.core.env.tracer

@@ -36,6 +36,7 @@ mod rate_limit;
 mod replica;
 mod state_hashes;
 mod stream;
+mod traced_entry;
 
 pub use action::CellActionFuture;
 pub use archived::{Archives, EndedPage, EvictableRange, archive_key, archive_position};

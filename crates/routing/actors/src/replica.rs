@@ -21,7 +21,7 @@ use platform::YieldingRwLock;
 use platform::trace::TraceContext;
 use platform::{Opaque, TimerClock, Tracer};
 use ports::{
-    DiskRecords, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
+    Causes, DiskRecords, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
     SnapshotView, StateMachine,
 };
 use records::{Prefetched, ReadError, Sealed, Table};
@@ -36,6 +36,7 @@ use crate::clock::CellClock;
 use crate::dispatcher::{Dispatcher, ServingState};
 use crate::leader::ReplicaHashes;
 use crate::state_hashes::StateHashes;
+use crate::traced_entry::TracedEntry;
 
 /// Looks up the agent assigned to a conversation, for event fan-out.
 pub(crate) trait AssigneeLookup {
@@ -68,6 +69,7 @@ pub(crate) struct ReplicaShared {
     /// The number of new conversations that were refused because of overload.
     pub(crate) opens_shed: AtomicU64,
     state_hashes: Mutex<StateHashes>,
+    causes: Arc<Causes>,
     /// The most recent commands whose log entries an operator skipped because they halted the
     /// replicas. Their senders retry them, and a retry would halt every replica again unless it is
     /// refused.
@@ -148,6 +150,11 @@ impl ReplicaView {
     /// Returns a snapshot of the cell's record store in constant time.
     pub fn records(&self) -> records::Records {
         self.with(|cell, _| cell.state().records().clone())
+    }
+
+    /// Returns the traces behind what the recent entries have caused.
+    pub fn causes(&self) -> &Arc<Causes> {
+        &self.shared.causes
     }
 
     /// Subscribes to changes of the record store's revision.
@@ -296,6 +303,7 @@ pub fn replica(cell: CellId, timer_clock: TimerClock) -> (CellReplica, ReplicaVi
         backlog: Backlog::default(),
         opens_shed: AtomicU64::new(0),
         state_hashes: Mutex::default(),
+        causes: Arc::default(),
         skipped_commands: Mutex::default(),
         timer_started: timer_clock.now(),
         timer_clock,
@@ -341,14 +349,12 @@ impl CellReplica {
     /// joining it, because otherwise every replica would extend that trace's duration.
     fn record_apply_span(
         &self,
-        traceparent: &str,
+        cause: TraceContext,
         started: Instant,
         at: LogPosition,
         wall_ms: u64,
     ) {
-        let cause = TraceContext::parse_sampled(traceparent);
-        let span = cause.and_then(|cause| self.tracer.start_apply_span(cause, started, wall_ms));
-        if let Some(mut span) = span {
+        if let Some(mut span) = self.tracer.start_apply_span(cause, started, wall_ms) {
             span.set_number("antiphon.index", at.index);
             span.set_number("antiphon.term", at.term);
         }
@@ -408,19 +414,25 @@ impl StateMachine for CellReplica {
         {
             *config = newest;
         }
-        let traced = (!traceparent.is_empty()).then(Instant::now);
+        let is_tracing = self.tracer.traces_entry(entry.wall_ms);
+        let trace = is_tracing.then(|| TraceContext::parse_sampled(&traceparent)).flatten();
+        let started = trace.map(|_| Instant::now());
         let index = LogIndex(at.index);
         let (applied, chain, id) = {
             let mut cell = self.shared.cell.write();
             cell.records_mut().set_prefetched(prefetched);
+            let traced = TracedEntry::new(&entry, trace, cell.state().records());
             let applied = self.applier.apply(&mut cell, index, &entry);
+            if let Some(traced) = traced.filter(|_| is_tracing) {
+                traced.note_effects(&self.shared.causes, cell.state().records(), &applied.events);
+            }
             let meta = cell.state().meta();
             (applied, meta.chain, meta.cell)
         };
         self.shared.alarms.report(id, at.term, &applied.events);
         self.shared.state_hashes.lock().push(index, chain);
-        if let Some(started) = traced {
-            self.record_apply_span(&traceparent, started, at, entry.wall_ms);
+        if let Some((trace, started)) = trace.zip(started) {
+            self.record_apply_span(trace, started, at, entry.wall_ms);
         }
         self.events.extend(applied.events);
         self.last_applied = at.index;

@@ -7,20 +7,25 @@ use ports::{CallResult, Dispatcher};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ConversationSummary, GetConversationRequest, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, not_leader};
+use requests::errors::{internal, is_leader_unavailable, not_leader};
 use tokio::sync::SetOnce;
+
+use crate::failures::FailureLog;
 
 /// A client for the node's own API. Cheap to clone.
 ///
 /// Services start before the method table is complete, so a call waits for [`ApiClient::connect`].
 #[derive(Clone, Default)]
-pub struct ApiClient(Arc<SetOnce<Weak<dyn Dispatcher>>>);
+pub struct ApiClient {
+    dispatcher: Arc<SetOnce<Weak<dyn Dispatcher>>>,
+    failures: FailureLog,
+}
 
 impl ApiClient {
     /// Connects this client and its clones. Later calls have no effect. The reference is weak
     /// because the method table contains the services.
     pub fn connect(&self, dispatcher: &Arc<dyn Dispatcher>) {
-        self.0.set(Arc::downgrade(dispatcher)).ok();
+        self.dispatcher.set(Arc::downgrade(dispatcher)).ok();
     }
 
     /// Calls an RPC as the caller of `parent`, so that the RPC's object checks apply to that caller.
@@ -105,7 +110,6 @@ impl ApiClient {
         Box::pin(self.dispatch(ForwardCall {
             principal: parent.principal.clone(),
             client_address: parent.client_address.clone(),
-            traceparent: parent.traceparent.clone(),
             deadline_ms: parent.deadline_ms,
             ..call
         }))
@@ -123,9 +127,14 @@ impl ApiClient {
 
     async fn dispatch(&self, call: ForwardCall) -> CallResult {
         // The dispatcher is gone only while the node shuts down.
-        let dispatcher = self.0.wait().await.upgrade();
+        let dispatcher = self.dispatcher.wait().await.upgrade();
         let dispatcher = dispatcher.ok_or_else(|| not_leader(None))?;
-        dispatcher.dispatch(call).await
+        // Any other refusal is an answer, such as that a conversation has ended.
+        dispatcher.dispatch(call).await.inspect_err(|refused| {
+            if is_leader_unavailable(refused) {
+                self.failures.note("call a leader", refused);
+            }
+        })
     }
 }
 

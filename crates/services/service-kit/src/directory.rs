@@ -147,6 +147,16 @@ pub trait ClusterView: Send + Sync {
         may_see(config, setting, caller, &request)
     }
 
+    /// Returns true if a site that has had a node is being retired, or has been.
+    fn is_retired(&self, _site: &str) -> bool {
+        false
+    }
+
+    /// Returns the ID of the cluster that this one continues after a recovery or a promotion.
+    fn recovered_from(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the cluster's nodes, sorted by name.
     fn nodes(&self) -> Vec<ClusterNode>;
 }
@@ -158,14 +168,28 @@ pub struct ClusterNode {
     pub name: String,
     /// The ID of its site.
     pub site: String,
-    /// The origin at which browsers and providers reach it, such as `https://fra.example.com`.
-    pub public_url: String,
+    /// Its own address. Links use [`ServiceContext::public_url`] instead.
+    pub advertised: crate::AdvertisedOrigin,
     /// False if this node has lost contact with it.
     pub is_reachable: bool,
     /// True if an operator has drained the node or its site.
     pub is_drained: bool,
     /// True if an operator has asked for the node to be removed.
     pub is_leaving: bool,
+    /// Whether it is at the second of two sites.
+    pub role: NodeRole,
+}
+
+/// What the cluster depends on a node for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum NodeRole {
+    /// A node at a site that can vote.
+    #[default]
+    Regular,
+    /// The node that holds the copy at the second of two sites. Nothing may wait for it.
+    Copy,
+    /// Another node at that site, which stores no customer data.
+    Spare,
 }
 
 /// Returns a queue's opening hours. As in routing, a queue without valid hours is always open.
@@ -198,12 +222,6 @@ pub fn staffs(config: &RoutingConfig, agent: &str, queue: &str) -> bool {
 }
 
 impl ServiceContext {
-    /// Returns the origin at which browsers reach this node, for links in messages.
-    pub fn public_url(&self) -> String {
-        let mut nodes = self.cluster.nodes().into_iter();
-        nodes.find(|node| node.name == self.node_name).unwrap_or_default().public_url
-    }
-
     /// Returns the channel account that an admin has chosen to send mail to staff. No other account
     /// stands in for it, because an API key can point any other at its own server.
     pub fn staff_mailbox(&self, channels: &dyn Channels) -> Option<String> {

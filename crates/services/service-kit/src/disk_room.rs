@@ -69,7 +69,7 @@ async fn run(context: ServiceContext) {
         if let Ok(space) = context.env.disk.space(&context.data_dir).await {
             context.problems.set(TOPIC, problem(space));
             // Without a control leader, the quotas stay as they are.
-            drop(report(&context, space).await);
+            context.tolerate("report the free disk space", report(&context, space).await);
         }
     }
 }

@@ -10,6 +10,7 @@
 
 mod access;
 mod account_records;
+mod addresses;
 pub mod agent_plans;
 mod api;
 pub mod block_list;
@@ -31,6 +32,7 @@ mod directory;
 mod disk_room;
 mod entity;
 pub mod erasures;
+mod failures;
 mod fence;
 mod idle;
 pub mod kinds;
@@ -68,6 +70,8 @@ mod settings;
 #[cfg(test)]
 mod settings_test;
 mod signing;
+mod site_renames;
+mod spans;
 pub mod spreadsheet;
 #[cfg(test)]
 mod spreadsheet_test;
@@ -93,6 +97,7 @@ use requests::errors::{field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use addresses::{AddressBook, Addresses, AdvertisedOrigin, SiteAddress};
 pub use api::ApiClient;
 pub use breaker::CircuitBreaker;
 pub use cell_calls::CellDispatcher;
@@ -103,7 +108,7 @@ pub use credential::Credential;
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use data_export::{ExportRow, ExportTable};
 pub use directory::{
-    ClusterNode, ClusterView, People, StaffDirectory, StaffUser, is_built_in, named_hours,
+    ClusterNode, ClusterView, NodeRole, People, StaffDirectory, StaffUser, is_built_in, named_hours,
     queue_hours, staffs,
 };
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
@@ -145,6 +150,8 @@ pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
+pub use site_renames::{SiteRename, SiteRenameHook};
+pub use spans::Span;
 pub use store::Store;
 pub use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};
 pub use time_units::{DAY_MS, HOUR_MS, MINUTE_MS};
@@ -154,6 +161,9 @@ pub use vault::{SealedValue, SecretPurpose, Vault};
 // For `declare_handlers!` and `record_kind!`.
 #[doc(hidden)]
 pub use {inventory, proto_api::rpc::Rpc, requests::methods};
+
+/// The target of the log lines that say what became of each message on a channel.
+pub const MESSAGE_LOG: &str = "messages";
 
 /// The upper bound of the configurable size limit of a file, in bytes.
 pub const FILE_BYTES_MAX: usize = 25 << 20;

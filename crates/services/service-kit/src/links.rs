@@ -124,6 +124,8 @@ pub struct Links {
     pub personal_data: Arc<parking_lot::Mutex<Vec<Weak<dyn PersonalData>>>>,
     /// Every service that keeps customer data on this node's disk, outside the record store.
     pub local_copies: Arc<parking_lot::Mutex<Vec<Weak<dyn crate::LocalCopies>>>>,
+    /// Every kind of setting that names a site. See `ServiceContext::names_sites`.
+    pub site_renames: Arc<parking_lot::Mutex<Vec<crate::SiteRenameHook>>>,
 }
 
 /// A reference to another service. It is weak, because every service holds all links.

@@ -41,7 +41,7 @@ pub fn address_refusal(field: &str, error: AddressError) -> Refusal {
 impl ServiceContext {
     /// Returns the network for a setting with this value of `allow_private_host`.
     pub fn guard(&self, allow_private_host: bool) -> Guard {
-        Guard::new(self.env.network.clone(), AddressPolicy::of(allow_private_host))
+        Guard::new(&self.env, AddressPolicy::of(allow_private_host))
     }
 
     /// Checks the current addresses of a host. A name without any passes, because only the nodes of
@@ -56,7 +56,7 @@ impl ServiceContext {
         allow_private_host: bool,
     ) -> Result<(), Refusal> {
         match self.guard(allow_private_host).check_host(host).await {
-            Ok(()) | Err(AddressError::Unresolved) => Ok(()),
+            Ok(()) | Err(AddressError::Unresolved | AddressError::UnresolvedBehindProxy) => Ok(()),
             Err(error) => Err(address_refusal(field, error)),
         }
     }

@@ -11,7 +11,6 @@ use requests::retention::Retention;
 use tokio::time::{sleep, timeout};
 
 use crate::deletion_log::DeletionLog;
-use crate::runner::log_failure;
 use crate::{ServiceContext, Settings, Snapshot, Timer, Transaction};
 
 /// How often a leader looks for expired records.
@@ -50,14 +49,14 @@ pub(crate) struct Enforcer<'a> {
 impl Enforcer<'_> {
     /// Deletes expired records. Never returns.
     pub(crate) async fn run(self) {
-        let log = platform::Throttle::default();
+        let failures = &self.context.store.failures;
         let mut deleted = DeletionLog::new(self.group);
         loop {
             let mut pause = INTERVAL;
             for batch in self.candidates().await.unwrap_or_default() {
                 match timeout(BATCH_TIMEOUT, self.delete(batch, &mut deleted)).await {
                     Ok(Ok(BATCH_MAX)) => pause = BACKLOG_INTERVAL,
-                    Ok(Err(refused)) => log_failure(&log, self.group, "retention", &refused),
+                    Ok(Err(refused)) => failures.note_in("retention", "delete old data", &refused),
                     Ok(Ok(_)) | Err(_) => {}
                 }
             }

@@ -13,15 +13,14 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use mutants::mutant;
 use parking_lot::Mutex;
-use platform::WallClock;
-use ports::{ProblemSource, Quota, RecordReplica, Scope};
+use platform::{Tracer, WallClock};
+use ports::{Causes, Effect, ProblemSource, Quota, RecordReplica, Scope};
 use proto_api::v1::Refusal;
 use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, Records, limits};
 use requests::CONTROL_GROUP;
 use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 use tokio::time::{Instant, sleep};
 
-use crate::ServiceContext;
 use crate::cursor::Cursor;
 use crate::deletion_log::DeletionLog;
 use crate::entity::Snapshot;
@@ -29,6 +28,7 @@ use crate::idle::IdleLoops;
 use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
+use crate::{ServiceContext, Span};
 
 /// The shortest time between two looks for new events and due timers. This batches the work, so that
 /// a busy cell writes a few extra log entries per second and not one per event.
@@ -191,6 +191,40 @@ struct Batch {
     missed: u64,
     /// Includes the cursor. Empty if the cursor need not be stored yet.
     writes: Transaction,
+    /// The spans of the traced events for which the worker has written. They end with the commit.
+    spans: Vec<Span>,
+}
+
+/// Continues the traces of a group's events.
+struct EventTracing {
+    tracer: Tracer,
+    causes: Arc<Causes>,
+}
+
+impl EventTracing {
+    /// Has a worker handle an event. If the event is traced, so are the records and the events that
+    /// the worker adds for it, as children of the returned span.
+    fn handle(
+        &self,
+        worker: &dyn Worker,
+        group: u32,
+        records: &Snapshot,
+        event: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<Option<Span>, Refusal> {
+        let cause = self.causes.get(&Effect::Event(event.sequence));
+        writes.effects = cause.map(|_| Vec::new());
+        worker.handle(group, records, event, writes)?;
+        let Some(effects) = writes.effects.take().filter(|effects| !effects.is_empty()) else {
+            return Ok(None);
+        };
+        let mut span = Span::job(&self.tracer, cause, "worker", worker.name());
+        span.set("antiphon.event", &event.event.kind);
+        if let Some(trace) = span.trace() {
+            writes.txn.traces.extend(effects.into_iter().map(|id| (id, trace.to_string())));
+        }
+        Ok(Some(span))
+    }
 }
 
 impl Batch {
@@ -199,6 +233,7 @@ impl Batch {
         records: &Snapshot,
         worker: &dyn Worker,
         position: u64,
+        tracing: &EventTracing,
     ) -> Result<Self, Refusal> {
         let stored = records.get::<Cursor>(worker.name())?;
         let mut cursor = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
@@ -218,8 +253,9 @@ impl Batch {
             cursor.add_gap(records);
         }
         let mut writes = Transaction::default();
+        let mut spans = Vec::new();
         for event in records.0.events_after(position).take(BATCH_MAX) {
-            worker.handle(group, records, &event, &mut writes)?;
+            spans.extend(tracing.handle(worker, group, records, &event, &mut writes)?);
             cursor.sequence = event.sequence + u64::from(mutant!(CursorSkipsEvent));
             cursor.wall_ms = event.wall_ms;
             if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
@@ -229,14 +265,14 @@ impl Batch {
         let is_caught_up = cursor.sequence >= *records.0.feed_range().end();
         writes.may_wait = worker.may_wait() && is_caught_up;
         if writes.is_empty() && missed == 0 && cursor.sequence - committed < RETAINED_EVENTS {
-            return Ok(Self { start: position, end: cursor.sequence, missed, writes });
+            return Ok(Self { start: position, end: cursor.sequence, missed, writes, spans });
         }
         match &stored {
             Some(stored) => writes.update(stored, &cursor),
             None => writes.create(&cursor),
         };
         writes.headroom.get_or_insert(Headroom::Upkeep);
-        Ok(Self { start: position, end: cursor.sequence, missed, writes })
+        Ok(Self { start: position, end: cursor.sequence, missed, writes, spans })
     }
 }
 
@@ -367,7 +403,6 @@ impl Runner {
         idle: &IdleLoops,
     ) {
         let mut position = 0;
-        let log = platform::Throttle::default();
         let mut is_caught_up = false;
         loop {
             let gathering_time = worker.gathering_time();
@@ -382,7 +417,7 @@ impl Runner {
                 Ok(position)
             } else {
                 Scope::background(worker.name())
-                    .run(self.handle_batch(group, records, worker, position))
+                    .run(self.handle_batch(group, records, replica.causes(), worker, position))
                     .await
             };
             match &handled {
@@ -407,7 +442,7 @@ impl Runner {
                     }
                 }
                 Err(refused) => {
-                    log_failure(&log, group, worker.name(), &refused);
+                    self.context.store.failures.note_in(worker.name(), "handle events", &refused);
                     sleep(RetryPolicy::RUNNER.delay(1)).await;
                 }
             }
@@ -420,16 +455,20 @@ impl Runner {
         &self,
         group: u32,
         records: Records,
+        causes: Arc<Causes>,
         worker: &Arc<dyn Worker>,
         position: u64,
     ) -> Result<u64, Refusal> {
         let store = &self.context.store;
         let handler = worker.clone();
-        let plan = move |records: &Snapshot| Batch::plan(group, records, &*handler, position);
-        let Batch { start, end, missed, writes } = store.read(records, plan).await?;
+        let tracing = EventTracing { tracer: self.context.env.tracer.clone(), causes };
+        let plan =
+            move |records: &Snapshot| Batch::plan(group, records, &*handler, position, &tracing);
+        let Batch { start, end, missed, writes, spans } = store.read(records, plan).await?;
         if !writes.is_empty() && store.commit(group, writes).await?.is_none() {
             return Ok(start);
         }
+        drop(spans);
         if missed > 0 {
             tracing::error!(
                 group,
@@ -452,7 +491,7 @@ impl Runner {
         while timer.is_outbound() && self.context.store.is_outbound_paused() {
             sleep(UPKEEP_INTERVAL).await;
         }
-        let log = &platform::Throttle::default();
+        let causes = replica.causes();
         let mut firing = FuturesUnordered::new();
         let mut running = BTreeMap::<Key, Arc<Record>>::new();
         // The timers that have failed wait until every other due timer has had its turn.
@@ -469,7 +508,9 @@ impl Runner {
             };
             for record in due.admitted {
                 running.insert(record.key.clone(), record.clone());
-                firing.push(fire(&self.context.store, group, &**timer, record, log));
+                let cause = causes.fire(&record);
+                let span = Span::job(&self.context.env.tracer, cause, "timer", timer.kind());
+                firing.push(fire(&self.context.store, group, &**timer, record, span));
             }
             if running.len() < CONCURRENT_TIMERS_MAX {
                 failed.clear();
@@ -522,7 +563,6 @@ impl Runner {
     /// Deletes expired records and consumed events, and maintains the subscription to message events.
     async fn run_maintenance(self: &Arc<Self>, group: u32, replica: &dyn RecordReplica) {
         let store = &self.context.store;
-        let log = platform::Throttle::default();
         let mut deleted = DeletionLog::new(group);
         loop {
             let runner = self.clone();
@@ -539,7 +579,7 @@ impl Runner {
                         tracing::info!(group, timers, "reset timers that a wrong clock had set")
                     }
                     Ok(None) => {}
-                    Err(refused) => log_failure(&log, group, "timers", &refused),
+                    Err(refused) => store.failures.note_in("timers", "reset timers", &refused),
                 }
             }
             let expired = maintenance.txn.deletes.clone();
@@ -554,7 +594,7 @@ impl Runner {
             match &result {
                 Ok(Some(_)) => deleted.add(&expired),
                 Ok(None) => {}
-                Err(refused) => log_failure(&log, group, "retention", refused),
+                Err(refused) => store.failures.note_in("retention", "delete old data", refused),
             }
             deleted.log_if_due();
             sleep(if has_backlog && result.is_ok() { POLL_INTERVAL } else { UPKEEP_INTERVAL })
@@ -735,7 +775,7 @@ async fn fire(
     group: u32,
     timer: &dyn Timer,
     record: Arc<Record>,
-    log: &platform::Throttle,
+    span: Span,
 ) -> (Arc<Record>, bool) {
     let firing = async {
         if timer.reads_as_leader() {
@@ -744,8 +784,10 @@ async fn fire(
             timer.fire(group, &record).await
         }
     };
-    if let Err(refused) = Scope::background(timer.kind()).run(firing).await {
-        log_failure(log, group, timer.kind(), &refused);
+    let result = span.run(Scope::background(timer.kind()).run(firing)).await;
+    span.end(&result);
+    if let Err(refused) = result {
+        store.failures.note_in(timer.kind(), "run a timer", &refused);
     }
     let key = record.key.clone();
     let latest = store.read_local(group, move |records| Ok(records.0.get(&key))).await;
@@ -765,13 +807,5 @@ struct LeaderTask(platform::Task<()>);
 impl Drop for LeaderTask {
     fn drop(&mut self) {
         self.0.abort();
-    }
-}
-
-/// Logs a failure, unless it is a transient one, such as a leader change.
-pub(crate) fn log_failure(log: &platform::Throttle, group: u32, task: &str, refused: &Refusal) {
-    if refused.retry_after_ms == 0 && log.is_due(Duration::from_secs(60)) {
-        let reason = refused.reason().as_str_name();
-        tracing::warn!(group, task, reason, "a background task failed and will be retried");
     }
 }

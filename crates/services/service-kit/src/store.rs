@@ -3,6 +3,7 @@
 //! Generic methods are compiled for each type, and an `async fn` in each crate that awaits it. They
 //! therefore only convert, and leave the work to functions that return boxed futures.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,8 +27,9 @@ use ring::{digest, hmac};
 use tokio::sync::watch;
 
 use crate::entity::{Entity, Page, Snapshot, Stored};
+use crate::failures::FailureLog;
 use crate::transaction::Transaction;
-use crate::{fence, retry_on_conflict};
+use crate::{Span, fence, retry_on_conflict};
 
 /// The length of a request's fingerprint: the cluster key's ID and a truncated HMAC.
 const FINGERPRINT_BYTES: usize = 20;
@@ -47,6 +49,7 @@ pub struct Store {
     keyring: Keyring,
     config: watch::Receiver<Config>,
     disk_reads: Compute,
+    pub(crate) failures: FailureLog,
 }
 
 impl Store {
@@ -57,7 +60,7 @@ impl Store {
         config: watch::Receiver<Config>,
         disk_reads: Compute,
     ) -> Self {
-        Self { records, keyring, config, disk_reads }
+        Self { records, keyring, config, disk_reads, failures: FailureLog::default() }
     }
 
     /// Returns the control group and every running cell, in ascending order.
@@ -178,7 +181,14 @@ impl Store {
         read: impl FnOnce(&Snapshot) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let read = move |records| read(&Snapshot(records));
-        ports::read_records(&self.disk_reads, records, read).await.map_err(records_unreadable)?
+        let result = ports::read_records(&self.disk_reads, records, read).await;
+        result.map_err(|error| self.failed("read records", records_unreadable(error)))?
+    }
+
+    /// Logs a failure, and returns it.
+    fn failed(&self, action: &'static str, refused: Refusal) -> Refusal {
+        self.failures.note(action, &refused);
+        refused
     }
 
     /// Like [`Self::read`], for this node's replica of a cell. Without one, there are no records.
@@ -240,7 +250,10 @@ impl Store {
         query: Query,
         newer_than: Option<u64>,
     ) -> Pending<'_, QueryResult> {
-        self.records.query(group, query, newer_than)
+        Box::pin(async move {
+            let result = self.records.query(group, query, newer_than).await;
+            result.map_err(|refused| self.failed("read records", refused))
+        })
     }
 
     /// Returns the entity with this ID.
@@ -388,11 +401,33 @@ impl Store {
     fn finish(&self, group: u32, transaction: Transaction) -> Txn {
         Txn {
             quota_bytes: transaction.headroom().limit_bytes(self.quota_bytes(group)),
+            uses_reserve: transaction.headroom() == crate::Headroom::Reserve,
             ..transaction.txn
         }
     }
 
+    /// Commits a transaction in a span, which its timers and events then continue.
     async fn send(
+        &self,
+        group: u32,
+        mut txn: Txn,
+        may_wait: bool,
+    ) -> Result<Option<TxnCommitted>, Refusal> {
+        let mut span = Span::step("commit");
+        if let Some(trace) = span.trace().or_else(platform::trace::current) {
+            let subjects = txn.events.iter().map(|event| event.subject.as_str());
+            let ids = txn.puts.iter().map(|record| record.key.id()).chain(subjects);
+            txn.traces = ids.map(|id| (id.to_owned(), trace.to_string())).collect();
+            let kinds = BTreeSet::from_iter(txn.puts.iter().map(|record| record.key.kind()));
+            span.set("antiphon.kinds", Vec::from_iter(kinds).join(" "));
+            span.set("antiphon.group", crate::group_name(group));
+        }
+        let result = span.run(self.send_fenced(group, txn, may_wait)).await;
+        span.end(&result);
+        result.map_err(|refused| self.failed("commit", refused))
+    }
+
+    async fn send_fenced(
         &self,
         group: u32,
         mut txn: Txn,

@@ -178,12 +178,12 @@ impl Default for MemoryCluster {
     }
 }
 
-/// Returns a healthy node whose public URL is `https://SITE.example.com`.
+/// Returns a healthy node that advertises `https://SITE.example.com`.
 pub fn reachable_node(name: &str, site: &str) -> crate::ClusterNode {
     crate::ClusterNode {
         name: name.to_owned(),
         site: site.to_owned(),
-        public_url: format!("https://{site}.example.com"),
+        advertised: format!("https://{site}.example.com").into(),
         is_reachable: true,
         ..crate::ClusterNode::default()
     }

@@ -47,6 +47,9 @@ pub struct Transaction {
     /// An encoded audit record that has only details. Protobuf merges concatenated messages, so
     /// appending it to the call's audit record adds them.
     pub(crate) audit_details: Vec<u8>,
+    /// While a worker handles a traced event, the IDs of the records and the subjects of the events
+    /// that it adds.
+    pub(crate) effects: Option<Vec<String>>,
 }
 
 /// The part of `antiphon.audit.store.v1.StoredEntry` that a rule can extend.
@@ -119,8 +122,15 @@ impl Transaction {
             |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
         self.txn.preconditions.extend(unique_keys.iter().map(unused));
         record.index_keys = index_keys.into_iter().chain(unique_keys).map(Box::from).collect();
+        self.note_effect(record.key.id());
         self.txn.puts.push(record);
         self
+    }
+
+    fn note_effect(&mut self, id: &str) {
+        if let Some(effects) = &mut self.effects {
+            effects.push(id.to_owned());
+        }
     }
 
     fn requires_existing(&self, key: &Key) -> bool {
@@ -193,6 +203,7 @@ impl Transaction {
 
     /// Appends an event to the group's feed.
     pub fn event(&mut self, event: Event) -> &mut Self {
+        self.note_effect(&event.subject);
         self.txn.events.push(event);
         self
     }
@@ -215,7 +226,8 @@ impl Transaction {
     }
 
     /// Lets the transaction use all of the headroom. This is for changes that must work when the
-    /// store is full, such as resolving a ticket or disabling a user.
+    /// store is full, such as resolving a ticket or disabling a user. The control group accepts them even
+    /// while the disks are full.
     pub fn use_reserve(&mut self) -> &mut Self {
         self.use_headroom(Headroom::Reserve)
     }

@@ -81,6 +81,7 @@ fn routing_config() -> RoutingConfig {
     };
     RoutingConfig {
         tenant: name("default"),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::new(),
         skills: BTreeMap::new(),
         languages: LANGUAGES.iter().map(|tag| (name(tag), (*tag).to_owned())).collect(),

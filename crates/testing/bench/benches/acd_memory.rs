@@ -92,6 +92,7 @@ fn routing_config() -> RoutingConfig {
     };
     RoutingConfig {
         tenant: name("default"),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::from([(name("fra"), site)]),
         skills: BTreeMap::new(),
         languages: BTreeMap::from([(name("de"), "German".to_owned())]),

@@ -131,10 +131,10 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     let backup = newest_backup(&env, &dev.nodes()[0]).await;
     dev.shutdown().await;
 
-    let over_existing = server::restore(&node_config(1, "fra"), &env, &backup, &[1]).await;
+    let over_existing = offline::restore(&node_config(1, "fra"), &env, &backup, &[1]).await;
     assert!(matches!(over_existing, Err(BackupError::Io(_))));
     let config = node_config(1, "fra-new");
-    server::restore(&config, &env, &backup, &[1]).await.unwrap();
+    offline::restore(&config, &env, &backup, &[1]).await.unwrap();
     let node = start_and_wait_ready(&env, config).await.unwrap();
     assert!(node.cluster_key().active() > dev.nodes()[0].cluster_key().active());
     let refused = join(&env, &node, 0, "sha").await.map(drop).unwrap_err();
@@ -168,6 +168,74 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     }
 }
 
+/// Writes to the control group until the logs have used up their preallocated space.
+async fn fill_logs(admin: &Client) {
+    for number in 0..1_000 {
+        let name = format!("filler-{number}");
+        let value = "x".repeat(60_000);
+        let secret = auth::v1::SetSecretRequest { name, value, ..Default::default() };
+        if let Err(refused) = admin.call(secret).await {
+            assert!(refused.message.contains("disks are full"), "{refused:?}");
+            return;
+        }
+    }
+    panic!("the logs never filled up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_do_not_prevent_a_backup_to_another_disk() {
+    let data_disk = memory::MemoryDisk::default();
+    let disk = Arc::new(memory::OverlayDisk::new(Arc::new(data_disk.clone())));
+    let env = Env { disk, ..memory::env(394) };
+    let options = DevOptions { one_cell: true, profile: Some(TimingProfile::Global), ..options() };
+    let dev = formed_with(&env, options).await;
+    let admin = client_of(&env, &dev.api_addresses());
+    let open = open_conversation_as(&admin, "joe").await;
+    let (download, picture) = upload(&env, &admin, &dev.api_addresses()[0], &open).await;
+    let used_bytes = data_disk.sizes().iter().map(|(_, bytes)| bytes).sum();
+    data_disk.faults(|faults| faults.capacity_bytes = Some(used_bytes));
+    admin.customer().send(message(&open, "last", "the last word")).await.unwrap();
+    fill_logs(&admin).await;
+    assert!(admin.customer().send(message(&open, "refused", "too late")).await.is_err());
+    // The next leader must start to serve although it can write nothing else.
+    let survivor = dev.nodes().iter().find(|node| !node.leads_a_cell()).unwrap();
+    dev.nodes().iter().find(|node| node.leads_a_cell()).unwrap().kill().await;
+    let knows_of_it = |status: &client::api::GetStatusResponse| {
+        let is_up = |name: &String| status.nodes.iter().any(|it| it.node == *name && it.reachable);
+        status.nodes.iter().any(|node| !node.reachable)
+            && status.groups.iter().all(|group| is_up(&group.leader))
+    };
+    status_until(&env, survivor, knows_of_it).await;
+
+    let url = format!("{}/backups", memory::MEMORY_ROOT);
+    let destination = v1::Destination { url, ..destination() };
+    let settings =
+        v1::BackupSettings { destination: Some(destination.clone()), ..Default::default() };
+    let set = v1::SetBackupSettingsRequest { settings: Some(settings), ..Default::default() };
+    admin.call(set).await.unwrap();
+    back_up_again(&admin).await;
+    admin.call(v1::VerifyBackupRequest::default()).await.unwrap();
+    let is_verified = async || {
+        let backups = admin.call(v1::ListBackupsRequest {}).await.unwrap().backups;
+        (backups[0].verification() == v1::VerificationState::Passed).then_some(())
+    };
+    until("the backup is verified", is_verified).await;
+    let key = backup::RecoveryKey::first_of(dev.nodes()[0].cluster_key()).unwrap();
+    dev.shutdown().await;
+
+    data_disk.faults(|faults| faults.capacity_bytes = None);
+    let sources = Sources::open(&env, &[destination], "").await.unwrap();
+    let backup = sources.backup(None, key).await.unwrap();
+    offline::restore(&node_config(1, "new"), &env, &backup, &[1]).await.unwrap();
+    let node = start_and_wait_ready(&env, node_config(1, "new")).await.unwrap();
+    let address = node.addresses().api.to_string();
+    let admin = client_of(&env, std::slice::from_ref(&address));
+    assert_eq!(texts(&admin, &open).await, ["hello", "the last word"]);
+    let path = admin.call(download).await.unwrap().path;
+    assert!(transfer(&env, &address, "GET", &path, Bytes::new()).await == picture);
+    node.kill().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
     let (mut env, clock) = (memory::env(392), memory::ManualClock::default());
@@ -188,7 +256,7 @@ async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
 
     // The simulated provider exists only in a development cluster, which reuses this directory.
     let data = Some("/cluster/new".into());
-    server::restore(&node_config(0, "new/sha"), &env, &backup, &backup.cells()).await.unwrap();
+    offline::restore(&node_config(0, "new/sha"), &env, &backup, &backup.cells()).await.unwrap();
     let dev = formed_with(&env, DevOptions { data, ..options() }).await;
     let admin = client_of(&env, &dev.api_addresses());
     let write = simulator::SendSimulatedMessageRequest {

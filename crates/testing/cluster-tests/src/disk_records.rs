@@ -284,7 +284,7 @@ async fn second_backup_skips_unchanged_records_and_restores_all_of_them() {
     node.kill().await;
 
     let config = node_config(0, "sha-new");
-    server::restore(&config, &env, &backup, &[CELL]).await.unwrap();
+    offline::restore(&config, &env, &backup, &[CELL]).await.unwrap();
     let restored = start_and_wait_ready(&env, config).await.unwrap();
     assert_readable(&restored).await;
     assert_on_disk(&restored);

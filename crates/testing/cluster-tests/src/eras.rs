@@ -105,7 +105,7 @@ async fn no_restore_of_a_backup_issues_a_number_again() {
     for label in ["first", "second"] {
         clock.advance_ms(60_000);
         let config = node_config(0, label);
-        server::restore(&config, &env, &backup, &[1]).await.unwrap();
+        offline::restore(&config, &env, &backup, &[1]).await.unwrap();
         let node = start_and_wait_ready(&env, config).await.unwrap();
         let client = client_at(&env, &node);
         let new = serve_requests(&client, &open, label).await;

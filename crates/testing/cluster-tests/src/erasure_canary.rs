@@ -286,7 +286,7 @@ async fn erase_without_profile(admin: &Client) {
 /// Restores a backup into `dir`, and returns what the restored cluster lists.
 async fn listed_after_restore(env: &Env, backup: &backup::StoredBackup, dir: &str) -> Canaries {
     let config = node_config(1, dir);
-    server::restore(&config, env, backup, &[1]).await.unwrap();
+    offline::restore(&config, env, backup, &[1]).await.unwrap();
     let node = start_and_wait_ready(env, config).await.unwrap();
     let admin = client_of(env, &[node.addresses().api.to_string()]);
     let resumed = async || admin.call(ResumeOutboundRequest::default()).await.ok();
@@ -357,7 +357,7 @@ async fn erased_customer_leaves_no_byte_on_any_node_or_in_a_new_backup() {
     let mut own = grep(&env, Path::new(BACKUPS)).await;
     own.retain(|(path, _)| path.to_string_lossy().contains(&new_id));
     assert!(all_of(&own).is_subset(&kept), "{own:#?}");
-    server::restore(&node_config(1, "new"), &env, &new_backup, &[1]).await.unwrap();
+    offline::restore(&node_config(1, "new"), &env, &new_backup, &[1]).await.unwrap();
     let matches = grep(&env, Path::new("/cluster/new")).await;
     assert_eq!(all_of(&matches), kept, "{matches:#?}");
     assert_eq!(listed_after_restore(&env, &old_backup, "old").await, kept);

@@ -171,7 +171,7 @@ async fn former_replica_spools_through_local_voter() {
     // The site's second node is only a voter while another site also has a second node.
     let near = join_second_node(&env, &dev).await;
     let far = join_node_at(&env, &dev, 1, "fra-n2").await;
-    status_until(&env, sha, |_| near.cells().voting_replicas().len() == SITES.len()).await;
+    status_until(&env, sha, |_| near.cells().serving_replicas().len() == SITES.len()).await;
     let mut operator = Stubs::at(&env, sha).await;
     let removed = RemoveNodeRequest {
         request_id: operator.id(),

@@ -215,7 +215,7 @@ async fn deposed_leader_neither_writes_nor_answers_with_what_it_read() {
     for written in [Some(1), Some(0), None] {
         let node = &dev.nodes()[addresses_leader_last(&dev).await.1];
         let store = node.store();
-        let replica = node.cells().voting_replica(CellId(1)).unwrap();
+        let replica = node.cells().serving_replica(CellId(1)).unwrap();
         let deciding = async {
             store.get::<Marker>(1, "late").await?;
             replica.group.transfer_leadership().await.unwrap();
@@ -280,4 +280,22 @@ async fn waiting_transactions_share_the_next_entry_and_fail_alone() {
     assert!(first.is_some() && second.is_none(), "{first:?} {second:?}");
     assert!(commit("alone", true).await.is_some());
     dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn inviting_many_people_from_a_distant_site_fits_in_a_clients_timeout() {
+    let env = memory::env(931);
+    let (dev, mut admin, _) = distant_sites(&env).await;
+    let invitee = |number| auth::v1::Invitee {
+        email: format!("agent{number}@example.com"),
+        ..Default::default()
+    };
+    let request = auth::v1::InviteUsersRequest {
+        people: (0..50).map(invitee).collect(),
+        role: proto_api::v1::Role::Agent.into(),
+        ..Default::default()
+    };
+    let (response, waited) = admin.call(&dev.nodes()[1], request).await.unwrap();
+    assert!(response.invitations.iter().all(|invitation| invitation.link.is_some()));
+    assert!(waited < Duration::from_millis(4_500), "{waited:?}");
 }

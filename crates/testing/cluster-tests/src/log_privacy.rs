@@ -51,7 +51,10 @@ impl io::Write for LogBuffer {
 }
 
 /// Captures everything that is logged on this thread until the guard is dropped.
-fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
+pub(super) fn capture_logs(
+    level: &str,
+    format: LogFormat,
+) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
     // With only one subscriber in the process, `tracing` lets the thread that first reaches a log
     // statement decide for all threads. Another test's thread would turn the statement off.
     static SECOND_SUBSCRIBER: std::sync::OnceLock<tracing::Dispatch> = std::sync::OnceLock::new();

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use attachments::v1::{AcceptFileLossRequest, ListLostFilesRequest};
+use offline::MissingFiles;
 use platform::Env;
 use platform::memory::{self, MemoryDisk};
 use proto_api::v1::ErrorReason;
+use server::Node;
 use server::dev::DevOptions;
-use server::{MissingFiles, Node};
 use service_kit::Address;
 
 use crate::backups::{back_up, back_up_again, newest_backup, node_config};

@@ -75,7 +75,7 @@ impl Company {
         let applied = self.admin.call(request).await.unwrap();
         assert!(applied.version > active.version, "{applied:?}");
         let adopted = async || {
-            let mut cells = self.dev.nodes().iter().flat_map(|node| node.cells().voting_replicas());
+            let mut cells = self.dev.nodes().iter().flat_map(|node| node.cells().serving_replicas());
             cells.all(|cell| cell.routing_config_version() == applied.version).then_some(())
         };
         until("the cells adopt the configuration", adopted).await;
@@ -158,7 +158,7 @@ async fn erasure_reaches_the_cell_that_an_account_has_left() {
     company.apply(config_at("sha")).await;
     company.erase(visitor.customer_id).await;
     let is_erased = async || {
-        let mut cells = company.dev.nodes().iter().flat_map(|node| node.cells().voting_replicas());
+        let mut cells = company.dev.nodes().iter().flat_map(|node| node.cells().serving_replicas());
         let kinds = ["attachment", "customer_identity"];
         cells
             .all(|cell| kinds.iter().all(|kind| cell.view.records().usage_of(kind).records == 0))

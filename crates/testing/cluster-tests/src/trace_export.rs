@@ -35,16 +35,16 @@ const WAIT: Duration = Duration::from_secs(60);
 
 /// A received span and the node that exported it.
 #[derive(Debug, Clone)]
-struct ReceivedSpan {
-    node: String,
-    span: Span,
+pub(super) struct ReceivedSpan {
+    pub(super) node: String,
+    pub(super) span: Span,
 }
 
 /// A fake collector that stores everything it receives.
 #[derive(Clone, Default)]
-struct Collector {
-    received: Arc<Mutex<Vec<ReceivedSpan>>>,
-    raw_requests: Arc<Mutex<String>>,
+pub(super) struct Collector {
+    pub(super) received: Arc<Mutex<Vec<ReceivedSpan>>>,
+    pub(super) raw_requests: Arc<Mutex<String>>,
 }
 
 #[tonic::async_trait]
@@ -70,7 +70,7 @@ impl TraceService for Collector {
 
 impl Collector {
     /// Starts a collector on the network of `env`.
-    async fn start(env: &Env) -> (Self, Server) {
+    pub(super) async fn start(env: &Env) -> (Self, Server) {
         let collector = Self::default();
         let listener = env.network.listen(COLLECTOR.parse().unwrap()).await.unwrap();
         let callers = ListenerRole::Clients(ServiceSet {
@@ -100,7 +100,7 @@ impl Collector {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -113,7 +113,7 @@ fn spans_named<'s>(received: &'s [ReceivedSpan], name: &str) -> Vec<&'s Received
     received.iter().filter(|received| received.span.name == name).collect()
 }
 
-async fn traced_cluster(env: &Env, sample: f64) -> DevCluster {
+pub(super) async fn traced_cluster(env: &Env, sample: f64) -> DevCluster {
     let mut options = DevOptions::default();
     options.telemetry.otlp = format!("http://{COLLECTOR}");
     options.telemetry.sample_ratio = sample.try_into().unwrap();
@@ -139,9 +139,8 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
     let client = client_of(&env, &order[..1]);
     open_conversation(&client.traced(TRACEPARENT).unwrap()).await;
     let edge = "/antiphon.api.v1.ConversationService/Open";
-    let received = collector
-        .wait_for_trace(|received| is_trace_complete(received, edge, "handle request"))
-        .await;
+    let received =
+        collector.wait_for_trace(|received| is_trace_complete(received, edge, "handle Open")).await;
     // A request that arrives before the cell has its routing configuration is refused and retried,
     // so follow the span IDs of the successful attempt.
     let find_span = |name: &str, span_id: &[u8]| {
@@ -150,7 +149,7 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
         found.next().unwrap_or_else(|| panic!("{name}: {received:#?}"))
     };
     let answer =
-        find_span("handle request", &spans_named(&received, "apply")[0].span.links[0].span_id);
+        find_span("handle Open", &spans_named(&received, "apply")[0].span.links[0].span_id);
     let call = find_span(edge, &answer.span.parent_span_id);
     assert_eq!(hex(&call.span.parent_span_id), CLIENT_SPAN);
     assert_eq!(answer.span.parent_span_id, call.span.span_id);
@@ -158,15 +157,17 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
     let leading = dev.nodes()[leader].identity().node_name.clone();
     assert!(answer.node.contains(&leading), "{answer:?}");
     assert!(!call.node.contains(&leading), "the call entered through a follower");
-    for apply in spans_named(&received, "apply") {
+    // The trace continues in the work that the conversation causes, which has entries too.
+    let mut applies = spans_named(&received, "apply");
+    applies.retain(|apply| apply.span.links[0].span_id == answer.span.span_id);
+    for apply in &applies {
         assert_ne!(
             hex(&apply.span.trace_id),
             TRACE_ID,
             "an apply span links to the trace instead of joining it"
         );
-        assert_eq!(apply.span.links[0].span_id, answer.span.span_id);
     }
-    assert_eq!(spans_named(&received, "apply").len(), 3, "{received:#?}");
+    assert_eq!(applies.len(), 3, "{received:#?}");
     dev.shutdown().await;
 }
 

@@ -174,6 +174,8 @@ impl World {
             disk: Arc::new(disk),
             indexes: Arc::new(MemoryIndexes),
             usage: Arc::new(ConstantUsage),
+            memory: platform::MemoryBudget::default(),
+            proxy: Arc::default(),
             tracer: Tracer::default(),
             timer_clock: TimerClock::default(),
         };

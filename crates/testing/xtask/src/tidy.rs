@@ -7,6 +7,7 @@
 mod calls;
 mod crate_size;
 mod dialect;
+mod dropped_errors;
 mod isolation;
 mod keywords;
 mod links;
@@ -77,6 +78,7 @@ fn check_rust(file: &TextFile, sizes: &mut CrateSizes, findings: &mut Vec<Findin
             sizes.add(file, &code);
             shape::check_code(file, &code, &mut found);
             calls::check(file, &code, &mut found);
+            dropped_errors::check(file, &code, &mut found);
             isolation::check(file, &code, &mut found);
         }
         Err((line, error)) => found.push(Finding::at(&file.path, line, "parse", error)),

@@ -65,7 +65,9 @@ antiphon-{{ $site }}-{{ index . 2 }}.antiphon-{{ $site }}-peers.{{ $root.Release
   "cluster.profile" $values.cluster.profile
   "cluster.join" (ternary "" (concat $seeds $values.cluster.seeds | join ",") $restoring)
   "cluster.bootstrap_file" (ternary "" "/etc/antiphon/bootstrap/bootstrap.toml" $restoring)
+  "cluster.address" $values.cluster.address
   "site.name" $values.site
+  "site.address" ($values.api.publicUrl | default $ingress)
   "node.name" (printf "%s-$(POD_INDEX)" $values.site)
   "node.data_dir" "/var/lib/antiphon/data"
   "listen.api" "0.0.0.0:7400"
@@ -73,7 +75,6 @@ antiphon-{{ $site }}-{{ index . 2 }}.antiphon-{{ $site }}-peers.{{ $root.Release
   "listen.admin" "0.0.0.0:7402"
   "listen.advertise_api" ($values.api.advertise | default $service)
   "listen.advertise_peer" ($values.peer.advertise | default (include "antiphon.podAddress" (list . $values.site "$(POD_INDEX)")))
-  "listen.public_url" ($values.api.publicUrl | default $ingress)
   "tls.api" $values.api.tls.mode
   "tls.cert_file" (ternary "/etc/antiphon/tls/tls.crt" "" $files)
   "tls.key_file" (ternary "/etc/antiphon/tls/tls.key" "" $files)

@@ -1,5 +1,9 @@
 {{- if .Values.ingress.enabled }}
 {{- $host := required "ingress.enabled requires ingress.host" .Values.ingress.host }}
+{{- $hosts := list $host }}
+{{- with .Values.cluster.address }}
+{{- $hosts = append $hosts (regexReplaceAll "^https?://|:[0-9]+$" . "") | uniq }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
@@ -15,19 +19,21 @@ spec:
   ingressClassName: {{ . }}
   {{- end }}
   tls:
-    - hosts: [{{ quote $host }}]
+    - hosts: {{ toJson $hosts }}
       {{- with .Values.ingress.tlsSecretName }}
       secretName: {{ . }}
       {{- end }}
   rules:
-    - host: {{ quote $host }}
+    {{- range $hosts }}
+    - host: {{ quote . }}
       http:
         paths:
           - path: /
             pathType: Prefix
             backend:
               service:
-                name: {{ include "antiphon.name" . }}
+                name: {{ include "antiphon.name" $ }}
                 port:
                   name: api
+    {{- end }}
 {{- end }}

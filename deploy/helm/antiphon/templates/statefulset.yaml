@@ -53,6 +53,11 @@ spec:
         - name: antiphon
           {{- include "antiphon.container" . | nindent 10 }}
           args: [serve]
+          {{- with .Values.outboundProxy.secretName }}
+          envFrom:
+            - secretRef:
+                name: {{ . }}
+          {{- end }}
           ports:
             - name: api
               containerPort: 7400

@@ -237,6 +237,9 @@ class _StreamAttempt:
 
     async def _receive(self, response: Json) -> bool:
         self._is_silent = False
+        # A heartbeat for proxies has no field set.
+        if all(value == "0" for value in response.values()):
+            return True
         for content in response.values():
             if isinstance(content, dict):
                 self._connection.learn(self.url, content)

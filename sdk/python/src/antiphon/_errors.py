@@ -21,6 +21,7 @@ class AntiphonError(Exception):
         customer_text: Text to show the customer, such as the message of a closed queue.
         outcome_unknown: Whether the request may have been applied nevertheless.
         request_id: The ID with which the request can be repeated safely.
+        call_id: The ID under which the node has logged the call. Empty if no node answered.
         method: The RPC, such as `ConversationService/Send`.
     """
 
@@ -40,6 +41,7 @@ class AntiphonError(Exception):
         self.customer_text = customer_text
         self.outcome_unknown = self.reason in UNKNOWN_OUTCOME
         self.request_id = ""
+        self.call_id = ""
         self.method = ""
 
     def __str__(self) -> str:

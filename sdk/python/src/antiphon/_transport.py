@@ -103,7 +103,7 @@ class Transport:
                     for flags, message in _take_messages(buffer):
                         if flags & END_STREAM:
                             if "error" in message:
-                                raise parse_error(message["error"])
+                                raise _node_error(message["error"], response)
                         elif not await on(message):
                             return
         raise AntiphonError("NETWORK", f"{url} closed the stream")
@@ -139,13 +139,24 @@ def _headers(content_type: str, token: str) -> dict[str, str]:
     return {"content-type": content_type, **authorization}
 
 
+def _node_error(body: Json, response: httpx.Response) -> AntiphonError:
+    error = parse_error(body)
+    error.call_id = response.headers.get("x-request-id", "")
+    return error
+
+
 def _check_status(response: httpx.Response) -> None:
     if response.is_success:
         return
     if response.headers.get("content-type", "").startswith("application/json"):
         body = response.json()
         if isinstance(body, dict) and isinstance(body.get("code"), str):
-            raise parse_error(body)
+            raise _node_error(body, response)
+    if response.status_code == httpx.codes.REQUEST_ENTITY_TOO_LARGE:
+        message = "the request is too large for a proxy in front of the cluster (HTTP 413)"
+        raise AntiphonError(
+            "MESSAGE_TOO_LARGE", f"{message}; raise the proxy's limit", {"cause": "proxyLimit"}
+        )
     # The response is not from a node. A proxy reports a node that is down with a 5xx status.
     reason = "NETWORK" if response.is_server_error else "HTTP_ERROR"
     # The path of a file is a credential, so the message names only the host.

@@ -314,14 +314,16 @@ impl RemoteCellStream {
             },
             RemoteStreamState::Open { responses, .. } => {
                 match ready!(responses.poll_next_unpin(context)) {
-                    Some(StreamResponse::Message(message)) => {
-                        if let forward_stream_response::Response::AgentSession(
-                            AgentSessionResponse { response: Some(response), .. },
-                        ) = *message
-                        {
-                            self.on_response(response, connector, out);
+                    Some(StreamResponse::Message(message)) => match *message {
+                        forward_stream_response::Response::AgentSession(AgentSessionResponse {
+                            response: Some(response),
+                            ..
+                        }) => self.on_response(response, connector, out),
+                        context @ forward_stream_response::Response::Traceparent(_) => {
+                            out.push_back(StreamResponse::Message(Box::new(context)));
                         }
-                    }
+                        _ => {}
+                    },
                     Some(StreamResponse::Failed(_)) | None => self.on_disconnect(connector, out),
                 }
             }

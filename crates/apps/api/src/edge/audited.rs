@@ -337,7 +337,9 @@ impl AuditedCall<'_> {
     /// Makes a call to `group` carry the entry, if it commits together with the change.
     pub(super) fn attach(&self, group: u32, call: &mut ForwardCall) {
         if let Some(event) = self.event.clone().filter(|_| self.mode == AuditMode::Atomic) {
-            call.attached_txn = self.log.attachment(&AuditEvent { group, ..event }).into();
+            // A service may have attached writes of its own. Two encoded messages in a row are their union.
+            let entry = self.log.attachment(&AuditEvent { group, ..event });
+            call.attached_txn = [&entry[..], &call.attached_txn[..]].concat().into();
         }
     }
 

@@ -18,7 +18,6 @@ use requests::staff_scope::StaffScope;
 use requests::{CONTROL_GROUP, limits};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
-use tracing::{Instrument, Span};
 
 use super::Edge;
 use super::audited::AuditedCall;
@@ -56,7 +55,7 @@ impl Edge {
             ..ForwardCall::default()
         };
         let role = call.principal.as_ref().map(|principal| principal.role());
-        match self.dispatch_audited(method, call).await {
+        match self.tracer().in_trace(trace, self.dispatch_audited(method, call)).await {
             Err(refusal) if role == Some(Role::Customer) => Err(errors::for_customer(refusal)),
             result => result,
         }
@@ -154,9 +153,7 @@ impl Edge {
     /// with `OUTCOME_UNKNOWN`.
     async fn call_leader(&self, call: ForwardCall) -> CallResult {
         let (read_only, deadline_ms) = (call.read_only, call.deadline_ms);
-        let trace = TraceContext::parse_sampled(&call.traceparent);
-        let span = trace.map_or_else(Span::none, |trace| trace.log_span());
-        let pending = self.leader_client().call(call).instrument(span);
+        let pending = self.leader_client().call(call);
         match timeout(Duration::from_millis(deadline_ms), pending).await {
             Ok(result) => result,
             Err(_) if !read_only => Err(errors::outcome_unknown()),

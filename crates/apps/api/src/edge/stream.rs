@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
-use platform::trace::TraceParent;
+use platform::trace::{SpanKind, TraceContext, TraceParent};
 use ports::{Caller, OpenedStream, ResponseStream, StreamResponse};
 use proto_api::v1::{ErrorReason, Principal, Refusal, StreamEnded};
 use proto_internal::raft::v1::{
@@ -349,6 +349,12 @@ impl<K: StreamKind> ClientResponseStream<K> {
     }
 
     fn on_leader_message(&mut self, message: forward_stream_response::Response) -> Option<K::Down> {
+        if let forward_stream_response::Response::Traceparent(context) = &message {
+            // The client's connection has taken the traced message, or it would not ask for more.
+            let trace = TraceContext::parse_sampled(context)?;
+            drop(self.edge.tracer().start_child_span(trace, "deliver", SpanKind::Consumer));
+            return None;
+        }
         self.last_response_at = Instant::now();
         self.has_responded = true;
         let Some(message) = self.kind.on_response(&self.edge, message) else {

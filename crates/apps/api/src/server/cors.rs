@@ -18,7 +18,8 @@ use crate::grpc_web::tag_grpc_web;
 
 /// The response headers that carry the gRPC status and the session token. Browsers hide them from
 /// scripts unless they are explicitly exposed.
-const EXPOSED_HEADERS: [HeaderName; 7] = [
+const EXPOSED_HEADERS: [HeaderName; 8] = [
+    HeaderName::from_static(proto_api::CALL_ID_HEADER),
     HeaderName::from_static(proto_api::session::SESSION_HEADER),
     HeaderName::from_static(requests::errors::REASON_HEADER),
     HeaderName::from_static(requests::errors::CUSTOMER_TEXT_HEADER),
@@ -105,7 +106,13 @@ where
             Some(authority) => Some(authority.as_str()),
             None => (request.headers().get(HOST)).and_then(|host| host.to_str().ok()),
         };
-        let is_allowed = |origin| (self.is_allowed)(origin, host.unwrap_or_default());
+        // A proxy can rewrite the host, but the browser says if a page calls its own origin.
+        let site = request.headers().get("sec-fetch-site");
+        let is_same_origin = site.is_some_and(|site| site == "same-origin");
+        let is_allowed = |origin: &str| {
+            let own = origin.split_once("://").filter(|_| is_same_origin).map(|(_, own)| own);
+            (self.is_allowed)(origin, own.or(host).unwrap_or_default())
+        };
         if origin.to_str().is_ok_and(is_allowed) {
             return Either::Right(Either::Left(self.with_cors.call(request)));
         }

@@ -59,6 +59,8 @@ pub struct AccessControl {
     pub trusted_proxies: Vec<IpNet>,
     /// Runs the tasks that end a stream when its credential becomes invalid.
     pub executor: Executor,
+    /// Limits the request bodies in progress.
+    pub memory: platform::MemoryBudget,
 }
 
 /// A layer that applies the gate to the API services.
@@ -72,7 +74,12 @@ impl GateLayer {
         Self(Arc::new(Gate {
             rpcs: rpcs.map(|rpc| (rpc.path, rpc)).collect(),
             limits: Arc::new(RateLimits::new(&access.rate_limits, edge.rpc().clone())),
-            customers: CustomerLimits::new(edge, &access.rate_limits, &access.anonymous),
+            customers: CustomerLimits::new(
+                edge,
+                &access.rate_limits,
+                &access.anonymous,
+                access.memory,
+            ),
             proxy_log: Throttle::default(),
             edge: edge.clone(),
             access,

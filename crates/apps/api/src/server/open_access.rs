@@ -36,6 +36,7 @@ impl Authenticator for AlwaysAdmin {
 /// Returns the routes of `edge`, on which every request is made by an admin.
 pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
     let access = AccessControl {
+        memory: platform::MemoryBudget::default(),
         authenticator: Arc::new(AlwaysAdmin),
         rate_limits: RateLimitConfig::default(),
         anonymous: config::AnonymousConfig::default(),

@@ -27,7 +27,9 @@ use tonic::service::{AxumBody, AxumRouter};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::WriteBudget;
+use super::proxies::with_heartbeats;
 use crate::edge::{Edge, Responses, service_stream, stats_stream};
+use crate::grpc_web::HalfDuplex;
 
 /// A service whose requests contain a whole routing configuration.
 const CLUSTER_SERVICE: &str = "antiphon.api.v1.ClusterService";
@@ -167,34 +169,43 @@ impl ServerStreamingService<Bytes> for ServiceStream {
     type Future = Ready<Result<Response<Responses<Bytes>>, Status>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (_, mut extensions, payload) = request.into_parts();
-        let caller = extensions.remove::<Caller>().unwrap_or_default();
-        ready(
+        ready(start_stream(request, |request| {
+            let (_, mut extensions, payload) = request.into_parts();
+            let caller = extensions.remove::<Caller>().unwrap_or_default();
             service_stream::start(&self.edge, self.path, &self.handler, payload, caller)
-                .map(Response::new),
-        )
+        }))
     }
+}
+
+/// Starts any stream. One over Connect or gRPC-Web gets heartbeats, because it has no HTTP/2 pings.
+fn start_stream<In, Out: Default + Send + 'static>(
+    request: Request<In>,
+    start: impl FnOnce(Request<In>) -> Result<Responses<Out>, Status>,
+) -> Result<Response<Responses<Out>>, Status> {
+    let needs_heartbeats = request.extensions().get::<HalfDuplex>().is_some();
+    let responses = start(request)?;
+    Ok(Response::new(if needs_heartbeats { with_heartbeats(responses) } else { responses }))
 }
 
 /// Starts a stream of `Out` messages for a request with the body `In`.
 struct StartStream<In, Out>(Edge, fn(&Edge, Request<In>) -> Result<Responses<Out>, Status>);
 
-impl<In, Out> StreamingService<In> for StartStream<Streaming<In>, Out> {
+impl<In, Out: Default + Send + 'static> StreamingService<In> for StartStream<Streaming<In>, Out> {
     type Response = Out;
     type ResponseStream = Responses<Out>;
     type Future = Ready<Result<Response<Responses<Out>>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<In>>) -> Self::Future {
-        ready(self.1(&self.0, request).map(Response::new))
+        ready(start_stream(request, |request| self.1(&self.0, request)))
     }
 }
 
-impl<In, Out> ServerStreamingService<In> for StartStream<In, Out> {
+impl<In, Out: Default + Send + 'static> ServerStreamingService<In> for StartStream<In, Out> {
     type Response = Out;
     type ResponseStream = Responses<Out>;
     type Future = Ready<Result<Response<Responses<Out>>, Status>>;
 
     fn call(&mut self, request: Request<In>) -> Self::Future {
-        ready(self.1(&self.0, request).map(Response::new))
+        ready(start_stream(request, |request| self.1(&self.0, request)))
     }
 }

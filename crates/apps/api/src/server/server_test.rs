@@ -154,3 +154,12 @@ async fn request_without_origin_gets_no_cors_headers() {
     let is_cors_header = |name: &str| name.starts_with("access-control") || name == "vary";
     assert!(!headers.keys().any(|name| is_cors_header(name.as_str())), "{headers:?}");
 }
+
+#[tokio::test]
+async fn readyz_fails_unless_the_node_is_ready() {
+    let health = Health::new().await;
+    let status = async || readyz(State(health.clone())).await.into_response().status();
+    assert_eq!(status().await, StatusCode::SERVICE_UNAVAILABLE);
+    health.set_ready(true).await;
+    assert_eq!(status().await, StatusCode::OK);
+}

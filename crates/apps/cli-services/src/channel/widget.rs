@@ -6,12 +6,11 @@ use ::widget::v1 as api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
-use cli_core::OutputFormat;
 use cli_core::args::assign;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
-use web_console::v1::GetConsoleInfoRequest;
+use web_console::v1::GetEmbedCodeRequest;
 
 use crate::command::{Command, command, group, with_args};
 
@@ -182,27 +181,22 @@ fn data_url(file: &Path) -> Result<String, CliError> {
 }
 
 /// Print the HTML tag that adds the widget to a web page.
+///
+/// The tag loads the widget from the public address, or else from a site's own address. Paste it
+/// again after you add or remove a site.
 #[derive(Args)]
 struct EmbedArgs {
     /// Channel account.
     account: String,
 }
 
-async fn embed(conn: &CliConnection, args: EmbedArgs) -> Result<(), CliError> {
-    let request = api::GetWidgetRequest { account: args.account.clone() };
-    let site = conn.client.call(request).await?.site;
-    let endpoints = conn.client.call(GetConsoleInfoRequest {}).await?.endpoints;
-    let home = endpoints.iter().find(|endpoint| endpoint.site == site);
-    let endpoint = home.or(endpoints.first());
-    let endpoint = endpoint.ok_or_else(|| CliError::new("no node has a public URL"))?;
-    let account = args.account.replace('&', "&amp;").replace('"', "&quot;");
-    let html = format!(
-        r#"<script src="{}/widget.js" data-account="{account}" async></script>"#,
-        endpoint.url
-    );
-    match conn.output {
-        OutputFormat::Json => outln!("{:#}", serde_json::json!({ "html": html })),
-        OutputFormat::Table => outln!("{html}"),
-    }
-    Ok(())
+async fn embed(conn: &CliConnection, args: EmbedArgs) -> Result<Exit, CliError> {
+    // This fails unless the widget is enabled.
+    conn.client.call(api::GetWidgetRequest { account: args.account.clone() }).await?;
+    conn.show(GetEmbedCodeRequest { account: args.account }, |code| {
+        outln!("{}", code.html);
+        let sources = code.content_security_policy;
+        eprintln!("If the page has a Content-Security-Policy, add: {sources}");
+    })
+    .await
 }

@@ -141,9 +141,7 @@ async fn embed(
     model: &str,
     texts: BTreeSet<String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<f32>>> {
-    // This fails only if a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let client = reqwest::Client::builder().no_proxy().timeout(CALL_TIMEOUT).build()?;
+    let client = outbound::http::command_line_client().timeout(CALL_TIMEOUT).build()?;
     let url = format!("{}/embeddings", base.as_str().trim_end_matches('/'));
     #[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
     let key = std::env::var(API_KEY_VARIABLE);

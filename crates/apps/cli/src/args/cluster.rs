@@ -125,6 +125,33 @@ pub enum NodeCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct AddressArgs {
+    #[command(subcommand)]
+    pub command: Option<AddressCommand>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AddressCommand {
+    /// Change the public address, without a restart. The previous one keeps working.
+    Set {
+        /// The new address, such as `https://support.example.com`.
+        url: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Stop accepting a former address. Links and webhooks that name it may stop working.
+    Remove {
+        /// The former address.
+        url: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
 pub struct ProfileArgs {
     #[command(subcommand)]
     pub command: ProfileCommand,
@@ -193,6 +220,32 @@ pub enum SiteCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
+    /// Add a site: print the one command to run on its server, its DNS records and its ports.
+    ///
+    /// Until the site has joined, running this again replaces the command.
+    Add(SiteAddArgs),
+    /// Cancel a site that has not joined. Its command stops working.
+    Cancel {
+        /// ID of the site.
+        site: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+    /// Give the cluster's only site a new ID. Its node restarts by itself, which takes a few seconds.
+    ///
+    /// The routing configuration and all other settings follow, and reports keep its history.
+    Rename(SiteRenameArgs),
+    /// Give a site its own address, to which open pages fail over. This needs no restart.
+    Set {
+        /// Site name. The site need not have a node yet.
+        site: String,
+        /// Host name such as `fra.example.com`, or an address with a scheme and a port. An empty value
+        /// removes the site's address.
+        #[arg(long, value_name = "HOST")]
+        host: String,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
     /// Drain a site for maintenance or evacuation.
     ///
     /// Transfers leadership of its cells, moves its clients to other sites, and moves its voters to
@@ -214,6 +267,57 @@ pub enum SiteCommand {
     ///
     /// The conversations in its cells are preserved.
     Replace(SiteReplaceArgs),
+    /// Permanently remove a site, and keep its data.
+    ///
+    /// The site may be running or lost. Another site takes over its cells, channel accounts and
+    /// agents. If fewer than three sites remain, that site gets the only voter.
+    Retire(SiteRetireArgs),
+    /// Make this server the cluster, after the first of two sites was lost.
+    ///
+    /// Run it on the server of the second site, whose node may be running. It first shows what is
+    /// lost, and refuses while the first site is reachable.
+    Promote(Box<super::RecoverArgs>),
+}
+
+#[derive(Debug, Args)]
+pub struct SiteAddArgs {
+    /// ID of the new site, such as sha.
+    pub site: String,
+    /// Host name of its server, such as sha.example.com. Required the first time.
+    #[arg(long, value_name = "HOST")]
+    pub host: Option<String>,
+    /// Name that people see, such as Shanghai. Defaults to the ID.
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Time zone of its agents, such as Asia/Shanghai. Defaults to UTC.
+    #[arg(long, value_name = "ZONE")]
+    pub time_zone: Option<String>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct SiteRenameArgs {
+    /// Present ID of the site, such as main.
+    pub site: String,
+    /// New ID, such as fra.
+    pub new_site: String,
+    /// Name that people see, such as Frankfurt.
+    #[arg(long)]
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct SiteRetireArgs {
+    /// Name of the site.
+    pub site: String,
+    /// Site that takes over. The default is the oldest site that is in service.
+    #[arg(long = "to", default_value = "", hide_default_value = true, value_name = "SITE")]
+    pub successor: String,
+    #[command(flatten)]
+    pub operation: LongOperationArgs,
 }
 
 #[derive(Debug, Args)]

@@ -6,6 +6,9 @@ use cli_core::args::{AddrArgs, ConnectionArgs};
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {
+    /// Address of the cluster, such as `https://support.example.com`. It takes the place of `--addr`.
+    #[arg(value_name = "URL")]
+    pub url: Option<String>,
     /// User name. Defaults to the context's last user, or is prompted for.
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,

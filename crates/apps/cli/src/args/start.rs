@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cli_core::error::CliError;
+use cluster_keys::Invitation;
 use url::{Host, Url};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct StartArgs {
     /// Public host name of this machine, such as support.example.com.
     ///
@@ -13,18 +15,40 @@ pub struct StartArgs {
     /// service you accept. Without a host name, only this machine can reach the node.
     #[arg(long, value_name = "NAME", value_parser = parse_host)]
     pub host: Option<String>,
-    /// Directory for all data and the configuration.
-    #[arg(long, visible_alias = "data-dir", value_name = "DIR", default_value = "antiphon-data")]
-    pub data: PathBuf,
+    /// ID of a new cluster's first site, such as fra. Defaults to main.
+    #[arg(long, value_name = "SITE")]
+    pub site: Option<String>,
+    /// Make this machine a new site of a cluster, with the token from `antiphon site add`.
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["host", "site"])]
+    pub join: Option<String>,
+    /// Directory for all data and the configuration. The node then runs in the foreground.
+    ///
+    /// Without it, root sets up the installed systemd service, and everyone else uses ./antiphon-data.
+    #[arg(long, visible_alias = "data-dir", value_name = "DIR")]
+    pub data: Option<PathBuf>,
     /// Port to listen on. Defaults to 443 with --host, and otherwise to 7400.
     ///
-    /// With --host, forward the public port 443 to it. A new node also uses the next two ports, on
-    /// the loopback address, unless they are below 1024.
+    /// With --host, forward the public port 443 to it. A new node also uses the next port for other
+    /// sites and the one after it for health checks, unless they are below 1024.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_533))]
     pub port: Option<u16>,
     /// Set any configuration key, as SECTION.KEY=VALUE. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Only create the service's node. Root runs this as the service's user.
+    #[arg(long, hide = true)]
+    pub prepare_service: bool,
+}
+
+impl StartArgs {
+    /// Returns what `--join` spells. The error does not repeat the token, as one from clap would.
+    pub fn invitation(&self) -> Result<Option<Invitation>, CliError> {
+        let malformed = || {
+            CliError::usage("the value of --join is not a token from `antiphon site add`")
+                .with_hint("copy the whole command again, or antiphon site add SITE for a new one")
+        };
+        self.join.as_deref().map(|text| Invitation::parse(text).ok_or_else(malformed)).transpose()
+    }
 }
 
 /// Returns a host name in ASCII. Also accepts an address that was copied from a browser.

@@ -12,9 +12,10 @@ use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_services::backup as online;
+use offline::MissingFiles;
 use platform::Env;
 use platform::real::Threads;
-use server::{MissingFiles, NodeError};
+use server::NodeError;
 
 use super::settings::{self, PendingFile};
 use crate::args::{BackupCommand, RestoreArgs, SourceArgs, StoredBackupArgs};
@@ -161,7 +162,7 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     }
     let cells =
         Some(args.cells).filter(|cells| !cells.is_empty()).unwrap_or_else(|| backup.cells());
-    let restored = server::restore(config, env, &backup, &cells).await.map_err(failure)?;
+    let restored = offline::restore(config, env, &backup, &cells).await.map_err(failure)?;
     pending.as_ref().map(PendingFile::save).transpose()?;
     if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
         eprintln!("warning: {warning}");
@@ -181,8 +182,13 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     if !config.cluster.join.is_empty() {
         eprintln!("make sure that cluster.join lists no node of the old cluster");
     }
-    eprintln!("next, start this node: antiphon serve --config {}", file.display());
-    super::print_join_steps(config);
+    if pending.is_some() && file.starts_with(super::service::CONFIG_DIR) {
+        eprintln!("next, start the service: sudo antiphon start --host PUBLIC_NAME");
+        eprintln!("then, for each other site: antiphon site add SITE --host NAME");
+    } else {
+        eprintln!("next, start this node: antiphon serve --config {}", file.display());
+        super::print_join_steps(config);
+    }
     eprintln!(
         "channels, webhooks and scheduled backups are paused; once the old cluster is off: antiphon backup resume"
     );

@@ -35,7 +35,7 @@ const RECOMMENDED_OPEN_FILES: u64 = 12_000;
 
 /// The outcome of one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CheckOutcome {
+pub enum CheckOutcome {
     Ok,
     Warning,
     Failed,
@@ -93,6 +93,8 @@ async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
     }
     findings.extend(check_peers(env, config).await);
     findings.push(check_open_files());
+    findings.push(check_memory(config, env).await);
+    findings.extend(check_proxies(env).await);
     findings
 }
 
@@ -273,6 +275,38 @@ fn median_fsync_latency(folder: &Path) -> std::io::Result<Duration> {
     Ok(times[FSYNC_SAMPLES / 2])
 }
 
+async fn check_memory(config: &Config, env: &Env) -> PreflightFinding {
+    if let Some(shortage) = server::memory_shortage(config, env).await {
+        return PreflightFinding::new("memory", CheckOutcome::Warning, shortage);
+    }
+    let details = match env.memory.limit_mib() {
+        Some(limit_mib) => format!("the limit is {limit_mib} MiB"),
+        None => "no limit detected".to_owned(),
+    };
+    PreflightFinding::new("memory", CheckOutcome::Ok, details)
+}
+
+/// Checks that each outbound proxy accepts connections. A node starts without them.
+async fn check_proxies(env: &Env) -> Vec<PreflightFinding> {
+    let warning = |details| PreflightFinding::new("proxy", CheckOutcome::Warning, details);
+    let addresses = match outbound::proxy::addresses(&env.proxy) {
+        Ok(addresses) => addresses,
+        Err(error) => return vec![warning(error.to_string())],
+    };
+    let mut findings = Vec::new();
+    for address in addresses {
+        findings.push(match timeout(DIAL_TIMEOUT, env.network.dial(&address)).await {
+            Ok(Ok(_)) => {
+                let details = format!("{address} accepts connections");
+                PreflightFinding::new("proxy", CheckOutcome::Ok, details)
+            }
+            Ok(Err(error)) => warning(error.to_string()),
+            Err(_) => warning(format!("{address} did not respond within {DIAL_TIMEOUT:?}")),
+        });
+    }
+    findings
+}
+
 fn check_open_files() -> PreflightFinding {
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
@@ -294,18 +328,31 @@ fn check_open_files() -> PreflightFinding {
     }
 }
 
-fn print(findings: &[PreflightFinding], output: OutputFormat, terminal: Terminal) {
-    let word = |verdict| match verdict {
+/// Returns the result of a check as JSON output has it.
+pub fn outcome_word(outcome: CheckOutcome) -> &'static str {
+    match outcome {
         CheckOutcome::Ok => "ok",
         CheckOutcome::Warning => "warning",
         CheckOutcome::Failed => "failed",
-    };
+    }
+}
+
+/// Returns the result of a check as a table shows it.
+pub fn outcome_cell(outcome: CheckOutcome, terminal: Terminal) -> String {
+    match outcome {
+        CheckOutcome::Ok => terminal.good("o ok"),
+        CheckOutcome::Warning => terminal.warn("! warning"),
+        CheckOutcome::Failed => terminal.bad("x failed"),
+    }
+}
+
+fn print(findings: &[PreflightFinding], output: OutputFormat, terminal: Terminal) {
     if output == OutputFormat::Json {
         let list: Vec<serde_json::Value> = findings
             .iter()
             .map(|finding| {
                 let (check, details) = (&finding.name, &finding.details);
-                serde_json::json!({"check": check, "result": word(finding.verdict), "details": details})
+                serde_json::json!({"check": check, "result": outcome_word(finding.verdict), "details": details})
             })
             .collect();
         out!("{:#}\n", serde_json::Value::Array(list));
@@ -313,11 +360,7 @@ fn print(findings: &[PreflightFinding], output: OutputFormat, terminal: Terminal
     }
     let mut table = new_table(&["CHECK", "RESULT", "DETAILS"]);
     for finding in findings {
-        let verdict = match finding.verdict {
-            CheckOutcome::Ok => terminal.good("o ok"),
-            CheckOutcome::Warning => terminal.warn("! warning"),
-            CheckOutcome::Failed => terminal.bad("x failed"),
-        };
+        let verdict = outcome_cell(finding.verdict, terminal);
         table.add_row([finding.name.clone(), verdict, finding.details.clone()]);
     }
     out!("{}", render_table(&table));

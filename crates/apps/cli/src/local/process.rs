@@ -4,7 +4,9 @@
 //! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
 use std::io::IsTerminal as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +14,14 @@ use cli_core::error::{CliError, Exit};
 use config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
+use sd_notify::NotifyState;
 use server::{Node, NodeError, ProcessHandles};
 use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::local::run_failure;
 use crate::local::settings::{self, ConfigLayers};
-use crate::local::systemd;
+use crate::local::{pause, systemd};
 use crate::permissions::restrict_data_dir;
 
 /// How long to wait for remaining tasks after a node shuts down.
@@ -57,13 +60,44 @@ pub fn run(
         production.shutdown(SHUTDOWN_GRACE);
         result
     };
-    let mut failure = run_node()?;
-    // A node learns of a rollback while it runs, and can rebuild itself only at startup.
-    let may_rebuild = matches!(failure.as_deref(), Some(NodeError::RolledBack { .. }));
-    if may_rebuild && config.node.replace_damaged {
-        failure = run_node()?;
+    let mut may_rebuild = config.node.replace_damaged;
+    loop {
+        let error = match run_node()? {
+            Stop::Signal => return Ok(Exit::Ok),
+            Stop::Pause => continue,
+            Stop::Failure(error) => error,
+        };
+        match &*error {
+            // A node learns of a rollback while it runs, and can rebuild itself only at startup.
+            NodeError::RolledBack { .. } if may_rebuild => may_rebuild = false,
+            NodeError::SiteRenamed { .. } => return Err(start_again()),
+            // This is no failure, so a service manager does not start the node again.
+            NodeError::Removed { .. } | NodeError::Superseded { .. } => {
+                systemd::notify(&[NotifyState::Ready, NotifyState::Status(&error.to_string())]);
+                eprintln!("{error}");
+                return Ok(Exit::Ok);
+            }
+            _ => return Err(run_failure(&error, config, &file)),
+        }
     }
-    failure.map_or(Ok(Exit::Ok), |error| Err(run_failure(&error, config, &file)))
+}
+
+/// Replaces this process with the same command, because its logs and metrics carry its site's ID.
+/// Returns only if that fails.
+fn start_again() -> CliError {
+    drop(cli_core::stdio::FlushOnDrop);
+    let mut args = std::env::args_os();
+    let error = Command::new(args.next().unwrap_or_default()).args(args).exec();
+    CliError::new(format!("cannot restart with the site's new ID: {error}"))
+        .with_hint("the same command")
+}
+
+/// Why a node has stopped.
+enum Stop {
+    Signal,
+    /// A command needs its data directory for a while.
+    Pause,
+    Failure(Arc<NodeError>),
 }
 
 /// Installs the node's logger as the global tracing subscriber.
@@ -95,46 +129,56 @@ pub fn shutdown_executors(production: Production) {
     production.shutdown(SHUTDOWN_GRACE);
 }
 
-/// Starts a node and waits until it stops. Returns its fatal error, or `None` after a signal.
+/// Starts a node and waits until it stops.
 async fn serve(
     layered: &LayeredConfig,
     file: &Path,
     env: Env,
     process: ProcessHandles,
     on_started: impl FnOnce(&Node),
-) -> Result<Option<Arc<NodeError>>, CliError> {
+) -> Result<Stop, CliError> {
     let config = &layered.config;
     let mut signals = ShutdownSignals::listen()?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let starting = server::run_in_process(layered.clone(), env.clone(), process);
-    let node = tokio::select! {
-        biased;
-        () = signals.next() => return Ok(None),
-        started = starting => started.map_err(|error| run_failure(&error, config, file))?,
+    let dir = Path::new(&config.node.data_dir);
+    let starting = async {
+        pause::ended(dir).await;
+        server::run_in_process(layered.clone(), env.clone(), process).await
     };
-    if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
+    let started = tokio::select! {
+        biased;
+        () = signals.next() => return Ok(Stop::Signal),
+        started = starting => started,
+    };
+    let node = match started {
+        Ok(node) => node,
+        Err(error @ NodeError::Superseded { .. }) => return Ok(Stop::Failure(Arc::new(error))),
+        Err(error) => return Err(run_failure(&error, config, file)),
+    };
+    if let Some(warning) = restrict_data_dir(dir) {
         tracing::warn!("{warning}");
     }
     on_started(&node);
     print_ready(&node);
     let mut supervision = std::pin::pin!(systemd::supervise(&node, &env));
-    let failure = loop {
+    let stop = loop {
         tokio::select! {
             biased;
-            () = &mut supervision => break None,
-            () = signals.next() => break None,
-            error = node.failure() => break Some(error),
+            () = &mut supervision => break Stop::Signal,
+            () = signals.next() => break Stop::Signal,
+            error = node.failure() => break Stop::Failure(error),
+            () = pause::requested(dir) => break Stop::Pause,
             // The reload logs its own result, and there is no caller to return it to.
             _ = hangup.recv() => drop(node.reload("SIGHUP")),
         }
     };
-    // After a failure, the process may start the node again.
-    if failure.is_none() {
-        systemd::notify(&[sd_notify::NotifyState::Stopping]);
+    // Otherwise the process may start the node again.
+    if let Stop::Signal = stop {
+        systemd::notify(&[NotifyState::Stopping]);
     }
     signals.exit_on_next(&env.edge);
     node.shutdown().await;
-    Ok(failure)
+    Ok(stop)
 }
 
 /// Prints the `ready` line, which scripts wait for to know that the API is listening.

@@ -7,11 +7,12 @@ use std::path::Path;
 
 use cli_core::date;
 use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
+use cli_core::table::{format_duration, new_table, render_table};
 use config::Config;
+use offline::MissingFiles;
 use platform::Env;
 use platform::real::Threads;
-use server::{CONTROL_NAME, MissingFiles, NodeError, RecoverError, RecoveryPlan, VerifyError};
+use server::{CONTROL_NAME, NodeError, RecoverError, Recovered, RecoveryPlan, VerifyError};
 
 use super::{backups, settings};
 use crate::args::RecoverArgs;
@@ -19,9 +20,6 @@ use crate::args::RecoverArgs;
 /// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
 /// be lost and returns a refusal.
 pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
-    if args.backup.id.is_some() && args.backup.sources.from.is_empty() {
-        return Err(CliError::usage("a backup's ID needs --from URL"));
-    }
     let layered = settings::load_to_run(&args.node)?;
     let config = &layered.config;
     let production = server::production(Threads::default())?;
@@ -34,62 +32,86 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
              entries are the latest; prefer a node that was not rolled back"
         );
     }
-    let lost_files = production.block_on(prepare(args, config, &env))?;
+    let plan = production.block_on(Plan::show(args, config, &env))?;
     if !args.accept_data_loss {
         return Err(unconfirmed(&config.node.data_dir));
     }
-    let recovered = production.block_on(server::recover(config, &env, &args.abandon_cell));
-    let recovered = recovered.map_err(|error| refused(&error))?;
+    let recovered = production.block_on(plan.execute(args, config, &env))?;
     eprintln!(
         "{} is now a single-node cluster with ID {}",
         recovered.plan.node, recovered.cluster_id
     );
-    if !config.cluster.join.is_empty() {
-        eprintln!("remove cluster.join from the configuration: it lists nodes of the old cluster");
-    }
     let file = args.node.config.as_ref();
     let flag = file.map(|file| format!(" --config {}", file.display()));
     eprintln!("next, start this node: antiphon serve{}", flag.unwrap_or_default());
     super::print_join_steps(config);
-    if lost_files > 0 {
-        eprintln!(
-            "the status reports the lost files until you restore them or accept their loss: \
-             antiphon conversation attachment lost"
-        );
-    }
     Ok(Exit::Ok)
 }
 
-/// Prints the plan. If it is accepted, copies the missing files from the backup, before anything
-/// irreversible happens. Returns the number of files that are lost.
-async fn prepare(args: &RecoverArgs, config: &Config, env: &Env) -> Result<usize, CliError> {
-    let data_dir = Path::new(&config.node.data_dir);
-    let survivor = server::plan_recovery(config, env, &args.abandon_cell).await;
-    let survivor = survivor.map_err(|error| refused(&error))?;
-    let missing = MissingFiles::of_survivor(env, data_dir, &survivor).await?;
-    show(&survivor.plan);
-    outln!("files that {} lacks: {}", survivor.plan.node, missing.count());
-    let mut lost = missing.count();
-    if !args.backup.sources.from.is_empty() {
-        let backup = backups::open(env, &args.backup).await?;
-        let supplied = if args.accept_data_loss {
-            missing.restore(&backup, data_dir).await
-        } else {
-            missing.count_in(&backup).await
-        };
-        let supplied = supplied.map_err(backups::failure)?;
-        outln!("files that backup {} supplies: {supplied}", backup.summary().backup_id);
-        lost -= supplied;
+/// A recovery that has been shown to the operator.
+pub(super) struct Plan {
+    missing: MissingFiles,
+    /// The backup that supplies some of the missing files.
+    backup: Option<::backup::StoredBackup>,
+    lost_files: usize,
+}
+
+impl Plan {
+    /// Prints what a recovery of the stopped node would keep and lose. Changes nothing.
+    pub(super) async fn show(
+        args: &RecoverArgs,
+        config: &Config,
+        env: &Env,
+    ) -> Result<Self, CliError> {
+        if args.backup.id.is_some() && args.backup.sources.from.is_empty() {
+            return Err(CliError::usage("a backup's ID needs --from URL"));
+        }
+        let data_dir = Path::new(&config.node.data_dir);
+        let survivor = server::plan_recovery(config, env, &args.abandon_cell).await;
+        let survivor = survivor.map_err(|error| refused(&error))?;
+        let missing = MissingFiles::of_survivor(env, data_dir, &survivor).await?;
+        show(&survivor.plan, env.clock.now_ms());
+        outln!("files that {} lacks: {}", survivor.plan.node, missing.count());
+        let mut plan = Self { lost_files: missing.count(), missing, backup: None };
+        if !args.backup.sources.from.is_empty() {
+            let backup = backups::open(env, &args.backup).await?;
+            let supplied = plan.missing.count_in(&backup).await.map_err(backups::failure)?;
+            outln!("files that backup {} supplies: {supplied}", backup.summary().backup_id);
+            plan.lost_files -= supplied;
+            plan.backup = Some(backup);
+        }
+        outln!("files lost: {}", plan.lost_files);
+        if plan.lost_files > 0 && !args.accept_data_loss {
+            eprintln!(
+                "to keep them, name a backup that has them with --from URL, or copy the directory \
+                 `attachments` of another node into {}",
+                data_dir.display()
+            );
+        }
+        Ok(plan)
     }
-    outln!("files lost: {lost}");
-    if lost > 0 && !args.accept_data_loss {
-        eprintln!(
-            "to keep them, name a backup that has them with --from URL, or copy the directory \
-             `attachments` of another node into {}",
-            data_dir.display()
-        );
+
+    /// Recovers the cluster. The files come from the backup before anything irreversible happens.
+    pub(super) async fn execute(
+        self,
+        args: &RecoverArgs,
+        config: &Config,
+        env: &Env,
+    ) -> Result<Recovered, CliError> {
+        if let Some(backup) = &self.backup {
+            let restored = self.missing.restore(backup, Path::new(&config.node.data_dir)).await;
+            restored.map_err(backups::failure)?;
+        }
+        let recovered = server::recover(config, env, &args.abandon_cell).await;
+        let recovered = recovered.map_err(|error| refused(&error))?;
+        if self.lost_files > 0 {
+            eprintln!(
+                "the status reports the lost files until you restore them or accept their loss: \
+                 antiphon conversation attachment lost"
+            );
+        }
+        Ok(recovered)
     }
-    Ok(lost)
 }
 
 fn unconfirmed(dir: &str) -> CliError {
@@ -119,9 +141,11 @@ fn refused(error: &RecoverError) -> CliError {
     }
 }
 
-fn show(recovery_plan: &RecoveryPlan) {
+fn show(recovery_plan: &RecoveryPlan, now_ms: u64) {
     out!("{}", table(recovery_plan));
-    eprintln!("data acknowledged after these times is lost");
+    let newest_ms = recovery_plan.groups.iter().map(|replica| replica.until_wall_ms).max();
+    let age = format_duration(now_ms.saturating_sub(newest_ms.unwrap_or_default()));
+    eprintln!("data acknowledged after these times is lost; the newest data here is {age} old");
     if !recovery_plan.lost_cells.is_empty() {
         eprintln!(
             "{} has no usable replica of these cells, so they are lost entirely: {}; their customers \

@@ -73,7 +73,25 @@ fn sources(
     args: &NodeConfigArgs,
     overrides: &[(String, String)],
 ) -> Result<ConfigSources, CliError> {
-    Ok(ConfigSources { file: file(args)?, env: environment(), flags: flags(args, overrides)? })
+    let mut sources =
+        ConfigSources { file: file(args)?, env: environment(), flags: flags(args, overrides)? };
+    // The caller reports the errors when it loads the same sources.
+    if let Ok(layered) = LayeredConfig::load(&sources) {
+        sources.flags.extend(renamed_site_keys(&layered.config));
+    }
+    Ok(sources)
+}
+
+/// Returns the keys that give a node its site's present ID, if the configuration has a former one.
+fn renamed_site_keys(config: &config::Config) -> Vec<(String, String)> {
+    let file = Path::new(&config.node.data_dir).join(server::SITE_NAMES_FILE);
+    // A node that cannot read this file fails at startup, and says so.
+    let list = std::fs::read_to_string(file).unwrap_or_default();
+    let Some(site) = server::renamed_site(&list, &config.site.name) else {
+        return Vec::new();
+    };
+    // The node keeps its name, which by default follows from its site's.
+    vec![("site.name".to_owned(), site.to_owned()), ("node.name".to_owned(), config.node_name())]
 }
 
 /// Loads the effective configuration for a command that only inspects it, and prints any errors. A

@@ -162,6 +162,8 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             (api::SiteState::Draining, _) => terminal.warn("! draining"),
             (api::SiteState::Degraded, _) => terminal.warn("! degraded"),
             (_, up) if up < nodes.len() => terminal.warn("! degraded"),
+            _ if nodes.iter().any(|node| node.copying.is_some()) => terminal.warn("! copying"),
+            _ if view.holds_copy => terminal.good("o copy"),
             _ => terminal.good("o up"),
         };
         let row = [

@@ -7,6 +7,7 @@ import { connection, newId } from "../lib/connection.js";
 import { signal } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { load, save } from "../lib/storage.js";
+import { liveOrigin } from "./live-origin.js";
 
 /** @typedef {{token: string, principal?: api.Principal}} Session */
 
@@ -69,13 +70,13 @@ export async function signOut() {
   signOuts.postMessage(connection.token);
   await connection.call("AuthService/SignOut", { requestId: newId() }, { patienceMs: 3_000 }).catch(() => {});
   if (load("session", NONE).principal?.name === principal.peek()?.name) save("session", undefined);
-  leave();
+  await leave();
 }
 
-function leave() {
+async function leave() {
   // Without a session of its own, this tab would continue with another tab's.
   save("session", NONE, "sessionStorage");
-  location.assign("/sign-in");
+  location.assign(`${await liveOrigin()}/sign-in`);
 }
 
 signOuts.onmessage = ({ data }) => data === connection.token && leave();

@@ -9,9 +9,10 @@ import { Toasts } from "../components/toast.js";
 import { connection } from "../lib/connection.js";
 import { time } from "../lib/format.js";
 import { refreshNames, siteName } from "../lib/names.js";
+import { preloadMailFrames } from "../lib/mail-frames.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { t as search } from "../search/messages.js";
-import { onReset, onTopic, startChanges } from "./changes.js";
+import { onTopic, startChanges } from "./changes.js";
 import { isPaletteOpen, openPalette, paletteText } from "./commands.js";
 import { t } from "./messages.js";
 import { groupsOf } from "./navigation.js";
@@ -29,6 +30,7 @@ const RECOVERED_MS = 5_000;
 
 function ConnectionBanner() {
   const isReconnecting = connection.reconnecting.value;
+  const isBlocked = connection.blocked.value;
   const wasReconnecting = useRef(false);
   const [hasRecovered, setRecovered] = useState(false);
   useEffect(() => {
@@ -42,7 +44,13 @@ function ConnectionBanner() {
   const lastUpdate = time(connection.lastContactMs, { second: "2-digit" });
   return html`<div class="connection" role="status" aria-label=${t("connection")}>
     ${
+      isBlocked &&
+      html`<div class="banner bad">${icon("circle-alert")}
+        <p><strong>${t("streamBlocked")}</strong> ${t("streamBlockedText")}</p></div>`
+    }
+    ${
       isReconnecting &&
+      !isBlocked &&
       html`<div class="banner warn">${icon("wifi-off")}
         <p><strong>${t("reconnecting", { site })}</strong> ${t("reconnectingText", { time: lastUpdate })}</p></div>`
     }
@@ -188,9 +196,10 @@ export function Shell() {
     startChanges();
     startPush();
     void loadScreens(screen.name);
-    // Heartbeats replace the probes, so this is how an agent's page learns of new nodes and of the cluster's time.
-    return onReset(() => connection.probe());
+    preloadMailFrames();
   }, []);
+  // Heartbeats replace most probes, so this is how an agent's page learns of a new site at once.
+  useEffect(() => onTopic("INBOX_TOPIC_SETTINGS", () => connection.probe()), []);
   useEffect(() => onTopic("INBOX_TOPIC_SETTINGS", refreshNames), []);
   const groups = groupsOf(allowedScreens().map(({ name }) => name));
   const tabbed = groups.find(({ screens }) => screens.length > 1 && screens.includes(screen.name));

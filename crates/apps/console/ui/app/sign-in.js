@@ -11,6 +11,7 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preac
 import { load, save } from "../lib/storage.js";
 import { FirstAdminForm, ForgotPasswordForm, PasswordLinkForm, linkToken } from "./account-links.js";
 import { AuthenticatorSetup } from "./authenticator.js";
+import { liveOrigin } from "./live-origin.js";
 import { t } from "./messages.js";
 import { preferences } from "./preferences.js";
 import { navigate, route } from "./router.js";
@@ -31,6 +32,9 @@ async function signIn({ name, password, totpCode }) {
 }
 
 async function startSso() {
+  // The provider sends the user back to the page's origin, whose site may have failed.
+  const origin = await liveOrigin();
+  if (origin !== location.origin) return location.assign(origin + location.pathname + location.search);
   const { authorizationUrl, attempt } = await connection.call(
     "AuthService/StartSso",
     { redirectUri: `${location.origin}/sign-in` },

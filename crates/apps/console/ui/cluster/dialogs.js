@@ -1,10 +1,12 @@
-// The confirmations for draining, resuming and running a drill. Each names the consequence.
+// The confirmations for draining, resuming, retiring and running a drill. Each names the consequence.
 
 import { Dialog, ReasonField } from "../components/dialog.js";
 import { Field } from "../components/field.js";
+import { ErrorBanner, Loading } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";
 import { html, signal, useState } from "../lib/preact.js";
 import { groupsLedBy, groupsWithoutQuorum, sitesOf } from "./health.js";
@@ -16,7 +18,7 @@ const DRILL_DURATIONS_MS = [10_000, 30_000, 60_000, 120_000, 300_000, 480_000];
 const DRAIN_SPREADS_MS = [0, 30_000, 300_000];
 
 /** @typedef {import("./health.js").Status} Status */
-/** @typedef {{kind: "drain" | "resume" | "failBack" | "drill", target: api.DrainTarget, requestId: string}} Request */
+/** @typedef {{kind: "drain" | "resume" | "failBack" | "retire" | "drill", target: api.DrainTarget, requestId: string}} Request */
 
 const request = signal(/** @type {Request | undefined} */ (undefined));
 
@@ -35,6 +37,12 @@ const targetName = (target) => target.node ?? siteName(target.site ?? "");
 /** @param {Status} status @param {api.DrainTarget} target */
 const nodesOf = (status, target) =>
   status.nodes.filter(({ node, site }) => node === target.node || site === target.site);
+
+const inputValue = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.currentTarget).value;
+
+/** Returns true if the user has typed the site's name or ID. @param {string} typed @param {string} site */
+const namesSite = (typed, site) =>
+  [siteName(site), site].some((accepted) => accepted.toLowerCase() === typed.trim().toLowerCase());
 
 /** @param {{lines: (string | false)[]}} props */
 function Consequences({ lines }) {
@@ -87,6 +95,45 @@ function ResumeDialog({ kind, target, requestId }) {
   <//>`;
 }
 
+/** Shows what the cluster would do, or why it would refuse. @param {Request & {status: Status}} props */
+function RetireDialog({ status, target: { site = "" }, requestId }) {
+  const name = siteName(site);
+  const others = sitesOf(status).filter(({ id, condition }) => id !== site && condition !== "down");
+  const [successor, setSuccessor] = useState("");
+  const [typed, setTyped] = useState("");
+  const { data, error } = useQuery(
+    (signal) => connection.call("ClusterService/RetireSite", { requestId, site, successor, dryRun: true }, { signal }),
+    [site, successor],
+  );
+  const plan = error ? undefined : data;
+  const chosen = successor || data?.successor || "";
+  async function retire() {
+    await connection.call("ClusterService/RetireSite", { requestId, site, successor: chosen });
+    toast(t("retiringHeadline", { names: name }));
+    refresh();
+  }
+  const to = siteName(chosen);
+  return html`<${Dialog} title=${t("retireTitle", { name })} description=${t("retireText")} submitLabel=${t("retireName", { name })}
+    danger disabled=${!plan || !namesSite(typed, site)} onSubmit=${retire} onClose=${closeDialog}>
+    <${Field} as="select" label=${t("retireSuccessor")} value=${chosen} onChange=${(/** @type {Event} */ event) => setSuccessor(inputValue(event))}>
+      ${others.map(({ id }) => html`<option key=${id} value=${id}>${siteName(id)}</option>`)}
+    <//>
+    <${ErrorBanner} error=${error} />
+    ${!plan && !error && html`<${Loading} />`}
+    ${
+      plan &&
+      html`<${Consequences} lines=${[
+        t("retireNodes", { nodes: list(plan.nodes) }),
+        t("retireMoves", { name: to, accounts: plan.accounts.length, agents: plan.agents }),
+        plan.remainingSites === 2 && t("retireLeavesTwo", { name: to }),
+        plan.remainingSites === 1 && t("retireLeavesOne"),
+      ]} />`
+    }
+    <${Field} label=${t("typeToConfirm", { name })} autocomplete="off" spellcheck=${false} value=${typed}
+      onInput=${(/** @type {Event} */ event) => setTyped(inputValue(event))} />
+  <//>`;
+}
+
 /** @param {{status: Status}} props */
 function DrillDialog({ status }) {
   const sites = sitesOf(status);
@@ -94,10 +141,8 @@ function DrillDialog({ status }) {
   const [typed, setTyped] = useState("");
   const [name, led] = [siteName(site), groupsLedBy(status, nodesOf(status, { site }))];
   const view = sites.find(({ id }) => id === site)?.view;
-  const isConfirmed = [name, site].some((accepted) => accepted.toLowerCase() === typed.trim().toLowerCase());
-  const inputValue = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.currentTarget).value;
   return html`<${Dialog} title=${t("runDrill")} description=${t("drillText")} submitLabel=${t("cutOffName", { name })} danger
-    disabled=${!isConfirmed} onClose=${closeDialog}
+    disabled=${!namesSite(typed, site)} onClose=${closeDialog}
     onSubmit=${(/** @type {Record<string, string>} */ values) => startDrill(status, site, Number(values.durationMs))}>
     <div class="fields">
       <${Field} as="select" label=${t("site")} value=${site} onChange=${(/** @type {Event} */ event) => setSite(inputValue(event))}>
@@ -121,8 +166,12 @@ function DrillDialog({ status }) {
 /** Shows the dialog that `ask` opened, if any. @param {{status: Status}} props */
 export function ActionDialog({ status }) {
   if (!request.value) return null;
-  const Form = { drain: DrainDialog, resume: ResumeDialog, failBack: ResumeDialog, drill: DrillDialog }[
-    request.value.kind
-  ];
+  const Form = {
+    drain: DrainDialog,
+    resume: ResumeDialog,
+    failBack: ResumeDialog,
+    retire: RetireDialog,
+    drill: DrillDialog,
+  }[request.value.kind];
   return html`<${Form} ...${request.value} status=${status} />`;
 }

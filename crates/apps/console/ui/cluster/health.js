@@ -127,7 +127,8 @@ export function nextFailures(status) {
  * The one thing that an operator should know first, and the sites, nodes or groups that it concerns.
  * @typedef {object} Situation
  * @property {"forming" | "isolated" | "noQuorum" | "controlPaused" | "electing" | "halted" | "siteDown" | "nodeDown" | "recovering"
- *   | "failedOver" | "siteDrained" | "nodeDrained" | "singleNode" | "fewSites" | "warnings" | "fine"} kind
+ *   | "failedOver" | "siteDrained" | "nodeDrained" | "singleNode" | "fewSites" | "twoSites" | "copyDown" | "firstDown" | "retiring"
+ *   | "warnings" | "fine"} kind
  * @property {string[]} [sites]
  * @property {string[]} [nodes]
  * @property {string[]} [groups]
@@ -146,14 +147,18 @@ export function situationOf(status) {
     .filter(({ members }) => members.some((member) => member.halted))
     .map(({ group }) => group);
   const cells = (/** @type {string[]} */ groups) => groups.filter((group) => group !== CONTROL);
+  const copy = allSites.find(({ view }) => view?.holdsCopy);
   if (isForming(status)) return { kind: "forming" };
   /** Worst first. @type {Situation[]} */
   const candidates = [
+    { kind: "firstDown", sites: copy ? sites("down").filter((id) => id !== copy.id) : [] },
     { kind: "isolated", sites: sites("isolated") },
     { kind: "noQuorum", groups: cells(stopped) },
     { kind: "electing", groups: cells(leaderless) },
     { kind: "controlPaused", groups: [...stopped, ...leaderless] },
     { kind: "halted", groups: status.health === "HEALTH_DOWN" ? halted : [] },
+    { kind: "retiring", sites: status.retirement ? [status.retirement.site] : [] },
+    { kind: "copyDown", sites: copy?.condition === "down" ? [copy.id] : [] },
     { kind: "siteDown", sites: sites("down") },
     { kind: "nodeDown", nodes: nodes((node) => !node.reachable) },
     { kind: "siteDrained", sites: sites("drained") },
@@ -164,6 +169,7 @@ export function situationOf(status) {
   const worst = candidates.find((candidate) => (candidate.sites ?? candidate.nodes ?? candidate.groups)?.length);
   if (worst) return worst;
   if (status.health !== "HEALTH_OK") return { kind: "warnings" };
+  if (copy) return { kind: "twoSites", sites: [copy.id] };
   if (allSites.length < SITES_MIN) return { kind: status.nodes.length === 1 ? "singleNode" : "fewSites" };
   return { kind: "fine" };
 }

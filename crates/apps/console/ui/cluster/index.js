@@ -9,11 +9,13 @@ import { useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
 import { t as backupText } from "../settings/backups/messages.js";
 import { BackupSummary, PATH as BACKUPS_PATH, RestoredBanner, loadBackups } from "../settings/backups/state.js";
+import { AddressesCard } from "./addresses.js";
 import { ActionDialog, closeDialog } from "./dialogs.js";
 import { DrillCard } from "./drill.js";
 import { Groups } from "./groups.js";
 import { sitesOf } from "./health.js";
 import { t } from "./messages.js";
+import { NewSites } from "./new-sites.js";
 import { Sites } from "./sites.js";
 import { pollStatus, useStatus } from "./status.js";
 import { Headline, Survivability, Warnings } from "./summary.js";
@@ -63,7 +65,8 @@ export function Screen() {
       (status) => html`<div class="content">
         <div class="column">
           <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} /><${ClockBanner} status=${status} />
-          <${Headline} status=${status} /><${Sites} status=${status} /><${Groups} status=${status} /><${DrillCard} status=${status} />
+          <${Headline} status=${status} /><${Sites} status=${status} /><${NewSites} />
+          <${Groups} status=${status} /><${DrillCard} status=${status} />
         </div>
         <div class="column aside">
           <${Survivability} status=${status} /><${Warnings} status=${status} />
@@ -73,7 +76,7 @@ export function Screen() {
               <a class="btn small square" href=${BACKUPS_PATH} aria-label=${backupText("open")} title=${backupText("open")}>${icon("chevron-right")}</a>
             <//>`
           }
-          <${UpgradeCard} /><${Facts} status=${status} />
+          <${UpgradeCard} /><${AddressesCard} /><${Facts} status=${status} />
         </div>
       </div>
       <${ActionDialog} status=${status} />`,

@@ -10,6 +10,7 @@ import { html } from "../lib/preact.js";
 import { ask } from "./dialogs.js";
 import { sitesOf } from "./health.js";
 import { t } from "./messages.js";
+import { askAboutSite } from "./new-sites.js";
 import { endDrill } from "./status.js";
 
 /** @typedef {import("./health.js").Site} Site */
@@ -51,6 +52,7 @@ function SiteMenu({ site: { id, condition, nodes, view } }) {
     },
     drainItem({ site: id }, name, !!view?.drained),
     ...nodes.map(({ node, drained }) => drainItem({ node }, node, !!drained)),
+    { label: t("retireName", { name }), icon: "power", onSelect: () => ask("retire", { site: id }) },
   ];
   return html`<${Menu} class="btn small square ghost" label=${t("actionsFor", { name })} items=${items}>${icon("ellipsis")}<//>`;
 }
@@ -60,6 +62,7 @@ function nodeState(node) {
   if (!node.reachable) return ["bad", t("unreachable")];
   if (node.decommissioning) return ["warn", t("decommissioning")];
   if (node.drained) return ["warn", t("drained")];
+  if (node.copying) return ["warn", t("siteCopying")];
   if (node.problems.length > 0) return ["warn", t("hasWarnings")];
   return ["ok", t("upFor", { version: node.version, duration: duration(node.uptimeMs) })];
 }
@@ -82,8 +85,8 @@ function NodeRow({ node, isResponder }) {
   </tr>`;
 }
 
-/** @param {{site: Site, answeredBy: string, isOnlyNode: boolean}} props */
-function SiteCard({ site, answeredBy, isOnlyNode }) {
+/** @param {{site: Site, answeredBy: string, isOnlyNode: boolean, isOnlySite: boolean}} props */
+function SiteCard({ site, answeredBy, isOnlyNode, isOnlySite }) {
   const [name, tone, drained] = [siteName(site.id), TONES[site.condition], site.view?.drained];
   // The only node has nowhere to move its clients. If it was drained anyway, the headline offers to resume it.
   return html`<section class="card site" data-tone=${tone} aria-label=${name}>
@@ -91,6 +94,11 @@ function SiteCard({ site, answeredBy, isOnlyNode }) {
       <h2 class="clip" title=${site.id}>${name}</h2>
       <span class="badge end ${tone}"><span class="dot" />${t(site.condition)}</span>
       <${ExportButton} name=${name} />
+      ${
+        isOnlySite &&
+        html`<button type="button" class="btn small square ghost" aria-label=${t("renameSite", { name })} title=${t("renameSite", { name })}
+          onClick=${() => askAboutSite("rename", site.id)}>${icon("pencil")}</button>`
+      }
       ${!isOnlyNode && html`<${SiteMenu} site=${site} />`}
     </header>
     <table class="table">
@@ -107,7 +115,7 @@ function SiteCard({ site, answeredBy, isOnlyNode }) {
             })
           : site.leads > 0
             ? t("leads", { count: site.leads })
-            : t("leadsNone")
+            : t(site.view?.holdsCopy ? "holdsCopy" : "leadsNone")
       }
     </p></footer>
   </section>`;
@@ -118,7 +126,7 @@ export function Sites({ status }) {
   return html`<div class="sites">
     ${sitesOf(status).map(
       (site) => html`<${SiteCard} key=${site.id} site=${site} answeredBy=${status.answeredBy}
-        isOnlyNode=${status.nodes.length === 1} />`,
+        isOnlyNode=${status.nodes.length === 1} isOnlySite=${sitesOf(status).length === 1} />`,
     )}
   </div>`;
 }

@@ -24,6 +24,8 @@ export const lastDrill = storedSignal(
 let isScreenOpen = false;
 let isSupplementing = false;
 let searchedMs = 0;
+/** The sites that the cluster had when the homes of its cells were read. */
+let sitesOfHomes = "";
 let round = new AbortController();
 
 /** Abandons the current request or pause, and asks for the status again. */
@@ -45,15 +47,20 @@ async function getStatus(signal) {
     : status;
 }
 
-/** Learns the home site of each new cell. @param {api.GetStatusResponse} status */
+/** Learns the home site of each new cell, and of all cells when a site has left. @param {api.GetStatusResponse} status */
 async function learnHomes(status) {
-  if (status.groups.every(({ cell, group }) => cell === 0 || cellHomes.peek().has(group))) return;
+  const sites = sitesOf(status)
+    .map(({ id }) => id)
+    .join();
+  const knowsAll = status.groups.every(({ cell, group }) => cell === 0 || cellHomes.peek().has(group));
+  if (knowsAll && sites === sitesOfHomes) return;
   const { cells } = await connection.call(
     "ClusterService/GetLayout",
     {},
     { avoidSite: downSite(status)?.id, patienceMs: 0 },
   );
   cellHomes.value = new Map(cells.map(({ cell, home }) => [cell, home]));
+  sitesOfHomes = sites;
 }
 
 /** @param {api.GetStatusResponse} status */

@@ -29,6 +29,10 @@ const LOOKS = {
   failedOver: ["warn", "arrow-right-left"],
   singleNode: ["warn", "shield-off"],
   fewSites: ["warn", "shield-off"],
+  twoSites: ["warn", "shield-check"],
+  copyDown: ["warn", "unplug"],
+  firstDown: ["bad", "circle-x"],
+  retiring: ["warn", "log-out"],
   warnings: ["warn", "triangle-alert"],
   fine: ["ok", "circle-check"],
 };

@@ -2,7 +2,9 @@
 //
 // Invariant: tags and attributes come only from this file, so the tree cannot carry a script.
 
+import { loadPublicFile } from "../lib/attachments.js";
 import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { h, html } from "../lib/preact.js";
 
@@ -29,6 +31,11 @@ function resolve(url, base) {
   return /^(https?|mailto):/.test(target) ? target : undefined;
 }
 
+/** @param {{path: string, text: string}} props */
+function Picture({ path, text }) {
+  return html`<img src=${useQuery((signal) => loadPublicFile(path, signal), [path]).data} alt=${text} />`;
+}
+
 /** @param {knowledge.Markup} node @param {string} base @returns {import("../lib/preact.js").Children} */
 function draw({ kind, text, url, number, children }, base) {
   const content = [stripBidiControls(text), children.map((child) => draw(child, base))];
@@ -40,7 +47,7 @@ function draw({ kind, text, url, number, children }, base) {
     case "MARKUP_KIND_LINK":
       return html`<a href=${resolve(url, base)} target="_blank" rel="noopener noreferrer">${content}</a>`;
     case "MARKUP_KIND_IMAGE":
-      return url.startsWith("/help/images/") ? html`<img src=${connection.url.value + url} alt=${text} />` : content;
+      return url.startsWith("/help/images/") ? html`<${Picture} path=${url} text=${text} />` : content;
     case "MARKUP_KIND_TABLE":
       return html`<div class="wide" tabindex="0"><table><tbody>${content}</tbody></table></div>`;
     default:

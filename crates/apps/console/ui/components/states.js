@@ -11,6 +11,9 @@ import { t } from "./messages.js";
 
 /** @typedef {{path: string[], label: string}} Labeled */
 
+/** The reasons of the failures that an operator looks up in the log. */
+const FAULTS = ["INTERNAL", "NOT_LEADER", "OUTCOME_UNKNOWN", "QUORUM_LOST"];
+
 /**
  * Describes a failed call in one sentence. The server's own message is in English.
  * @param {ApiError} error @param {Labeled[]} [fields] The fields of the form, whose labels replace the API's names.
@@ -113,7 +116,8 @@ export function ErrorBanner({ error, fields }) {
     if (error && actionErrors.has(error)) banner.current?.scrollIntoView({ block: "nearest" });
   }, [error]);
   if (!error) return null;
-  const { technical } = error.metadata;
+  const isFault = error.callId && FAULTS.includes(error.reason);
+  const technical = error.metadata.technical ?? (isFault && `Call ID: ${error.callId}`);
   return html`<div ref=${banner} class="banner bad" role="alert">${icon("circle-alert")}<div class="grow wrap">
     <p>${errorText(error, fields)}</p>
     ${technical && html`<details class="sm"><summary>${t("technicalDetails")}</summary><p lang="en">${technical}</p></details>`}

@@ -2,7 +2,7 @@
 //
 // Every attempt asks for a new signed path, which moves the page to another site if its node has failed.
 
-import { ApiError, toApiError } from "./connect.js";
+import { ApiError, failure, refusedByProxy, toApiError } from "./connect.js";
 import { connection, sleep } from "./connection.js";
 import { number } from "./format.js";
 import { LIMITS, LISTS } from "./server.js";
@@ -25,6 +25,7 @@ const TEMPORARY_REASONS = new Set([
 const ATTEMPTS_MAX = 6;
 /** How long an upload may make no progress. A dead network does not end a request. */
 const STALL_MS = 20_000;
+const EMPTY_UPLOAD_MS = 2_000;
 const DOWNLOAD_MS = 130_000;
 const NAME_BYTES_MAX = LIMITS["attachments.CreateUploadRequest.name.bytes"];
 
@@ -42,11 +43,11 @@ export function fileSize(sizeBytes) {
 
 /**
  * Says why an upload failed. For `size`, `error.metadata.limitBytes` is the limit. `quota` is the customer's limit for
- * stored files.
- * @param {ApiError} error @returns {"size" | "type" | "empty" | "disabled" | "quota" | "other"}
+ * stored files, and `proxy` a lower limit for the size that a proxy has.
+ * @param {ApiError} error @returns {"size" | "proxy" | "type" | "empty" | "disabled" | "quota" | "other"}
  */
-export function uploadProblem({ reason, message }) {
-  if (reason === "MESSAGE_TOO_LARGE") return "size";
+export function uploadProblem({ reason, message, metadata }) {
+  if (reason === "MESSAGE_TOO_LARGE") return metadata.cause === "proxyLimit" ? "proxy" : "size";
   if (reason !== "NOT_ALLOWED") return "other";
   return /** @type {const} */ (["type", "empty", "disabled"]).find((word) => message.includes(word)) ?? "quota";
 }
@@ -58,20 +59,25 @@ function fittingName(name) {
   return characters.join("");
 }
 
-/** Treats anything but the node's own refusal as a network failure. @param {{code?: string, reason?: string} | null} body */
-function refusal(body) {
-  return new ApiError(body?.code ? body : { reason: "NETWORK" });
+/** Treats anything but a refusal as a network failure. @param {XMLHttpRequest} request */
+function refusal({ status, response }) {
+  if (status === 413) return refusedByProxy();
+  return new ApiError(response?.code ? response : { reason: "NETWORK" });
 }
 
 /**
  * Transfers a file to or from a signed path, and tries again after temporary failures.
- * @template T @param {() => Promise<{path: string}>} sign @param {(url: string) => Promise<T>} transfer @param {AbortSignal} [signal]
+ * @template T @param {() => Promise<{path: string}>} sign
+ * @param {(url: string, signal?: AbortSignal) => Promise<T>} transfer @param {AbortSignal} [signal]
  */
 async function atSignedPath(sign, transfer, signal) {
   for (let attempt = 1; ; attempt++) {
     const { path } = await sign();
     try {
-      return await transfer(connection.url.peek() + path);
+      const node = connection.url.peek();
+      // On a slow link, the transfer itself can make the node seem silent, so a later attempt is not given up for that.
+      if (attempt > 1) return await transfer(node + path, signal);
+      return await connection.watch(node, (stop) => transfer(node + path, stop), signal);
     } catch (thrown) {
       const error = toApiError(thrown);
       const isTemporary = TEMPORARY_REASONS.has(error.reason) || error.retryAfterMs > 0;
@@ -99,11 +105,12 @@ function put(url, file, { signal, onProgress }) {
       stall = setTimeout(abort, STALL_MS);
       onProgress?.(loaded / file.size);
     };
+    request.onerror = () => reject(new TypeError("the upload got no readable response"));
     request.onloadend = () => {
       clearTimeout(stall);
       signal?.removeEventListener("abort", abort);
       if (request.status === 200 && request.response?.id) resolve(request.response);
-      else reject(refusal(request.response));
+      else reject(refusal(request));
     };
     request.open("PUT", url);
     request.responseType = "json";
@@ -127,10 +134,26 @@ export function uploadAttachment(conversationId, file, options = {}) {
 
 /** @param {(file: {name: string, sizeBytes: number}) => Promise<{path: string}>} sign @param {File} file @param {UploadOptions} [options] */
 export function uploadSigned(sign, file, options = {}) {
-  return atSignedPath(
-    () => sign({ name: fittingName(file.name), sizeBytes: file.size }),
-    (url) => put(url, file, options),
-    options.signal,
+  let hiddenRefusals = 0;
+  /** @param {string} url @param {AbortSignal} [signal] */
+  async function send(url, signal) {
+    try {
+      return await put(url, file, { ...options, signal });
+    } catch (error) {
+      // A proxy's 413 has no CORS headers, so from another origin it looks like a broken connection. That can happen once.
+      const isHidden = error instanceof TypeError && (await passesWithoutFile(url));
+      hiddenRefusals = isHidden ? hiddenRefusals + 1 : 0;
+      throw hiddenRefusals === 2 ? refusedByProxy() : error;
+    }
+  }
+  return atSignedPath(() => sign({ name: fittingName(file.name), sizeBytes: file.size }), send, options.signal);
+}
+
+/** Returns true if a node answers an empty upload, which it refuses. @param {string} url */
+function passesWithoutFile(url) {
+  return fetch(url, { method: "PUT", signal: AbortSignal.timeout(EMPTY_UPLOAD_MS) }).then(
+    (response) => response.status === 400,
+    () => false,
   );
 }
 
@@ -150,15 +173,28 @@ export function fetchAttachment(conversationId, attachmentId, signal) {
 export function fetchSigned(sign, signal) {
   return atSignedPath(
     sign,
-    async (url) => {
+    async (url, stop) => {
       const response = await fetch(url, {
-        signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(signal ? [signal] : [])]),
+        signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(stop ? [stop] : [])]),
       });
-      if (!response.ok) throw refusal(await response.json());
+      if (!response.ok) throw await failure(response);
       return response.blob();
     },
     signal,
   );
+}
+
+/**
+ * Returns an object URL for a file that every node serves, which is valid until `signal` fires. Unlike the file's own
+ * URL, it also works at a site that was added after the page received its Content-Security-Policy.
+ * @param {string} path @param {AbortSignal} signal
+ */
+export async function loadPublicFile(path, signal) {
+  const content = await fetchSigned(async () => ({ path }), signal);
+  if (signal.aborted) return undefined;
+  const url = URL.createObjectURL(content);
+  signal.addEventListener("abort", () => URL.revokeObjectURL(url));
+  return url;
 }
 
 /** Saves a file in the browser's downloads. @param {Blob} file @param {string} name */

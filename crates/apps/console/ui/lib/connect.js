@@ -2,6 +2,7 @@
 
 /** The package of each service that is not in `antiphon.api.v1`. @type {Record<string, string>} */
 const PACKAGES = {
+  AddressService: "addresses",
   ApiKeyService: "auth",
   AssistService: "assist",
   AttachmentService: "attachments",
@@ -26,6 +27,7 @@ const PACKAGES = {
   InboxService: "tickets",
   IncidentService: "incidents",
   KeyService: "keys",
+  SiteService: "keys",
   KnowledgeService: "knowledge",
   MailboxService: "channels",
   MigrationService: "migration",
@@ -55,6 +57,7 @@ const END_STREAM = 2;
 /** The size of an envelope's flags and length. */
 const HEADER_BYTES = 5;
 const SESSION_HEADER = "antiphon-session";
+const CALL_ID_HEADER = "x-request-id";
 
 /** A failed call. `reason` is an `ErrorReason` without its prefix, or `NETWORK` if the node did not answer. */
 export class ApiError extends Error {
@@ -65,6 +68,8 @@ export class ApiError extends Error {
     this.metadata = body.metadata ?? {};
     this.retryAfterMs = body.retryAfterMs ?? 0;
     this.customerText = body.customerText ?? "";
+    /** The ID under which the node has logged the call, or an empty string. */
+    this.callId = "";
   }
 }
 
@@ -111,19 +116,31 @@ export function toApiError(error) {
     : Object.assign(new ApiError({ reason: "NETWORK", message: String(error) }), { cause: error });
 }
 
-/** @param {Response} response */
-async function failure(response) {
+/** @param {ConstructorParameters<typeof ApiError>[0]} body @param {Response} response */
+function nodeError(body, response) {
+  return Object.assign(new ApiError(body), { callId: response.headers.get(CALL_ID_HEADER) ?? "" });
+}
+
+/** Returns the error for HTTP 413, which only a proxy sends. It is final. */
+export function refusedByProxy() {
+  const message = "the request is too large for a proxy in front of the cluster (HTTP 413); raise the proxy's limit";
+  return new ApiError({ reason: "MESSAGE_TOO_LARGE", message, metadata: { cause: "proxyLimit" } });
+}
+
+/** Returns the error that an unsuccessful response reports. @param {Response} response */
+export async function failure(response) {
+  if (response.status === 413) return refusedByProxy();
   const body = await response.json();
-  return body.code ? new ApiError(body) : new Error(`HTTP ${response.status}`);
+  return body.code ? nodeError(body, response) : new Error(`HTTP ${response.status}`);
 }
 
 /**
  * Makes one unary call.
  * @param {string} url @param {string} method @param {unknown} request
- * @param {{token: string, timeoutMs: number, signal?: AbortSignal, keepalive?: boolean, session?: Session}} options
+ * @param {{token: string, timeoutMs: number, signal?: AbortSignal, keepalive?: boolean, session?: Session, credentials?: "omit"}} options
  * @returns {Promise<any>}
  */
-export async function unary(url, method, request, { token, timeoutMs, signal, keepalive, session }) {
+export async function unary(url, method, request, { token, timeoutMs, signal, keepalive, session, credentials }) {
   // In Node 20, an `AbortSignal.timeout` inside `AbortSignal.any` can be garbage-collected before it fires.
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
@@ -137,6 +154,7 @@ export async function unary(url, method, request, { token, timeoutMs, signal, ke
       },
       body: JSON.stringify(request),
       keepalive,
+      credentials,
       signal: signal ? AbortSignal.any([signal, timeout.signal]) : timeout.signal,
     });
     session?.merge(response.headers.get(SESSION_HEADER));
@@ -180,7 +198,7 @@ export async function* serverStream(url, method, request, { token, signal }) {
       if (buffer.length < end) break;
       const message = JSON.parse(new TextDecoder().decode(buffer.subarray(HEADER_BYTES, end)));
       if ((buffer[0] ?? 0) & END_STREAM) {
-        if (message.error) throw new ApiError(message.error);
+        if (message.error) throw nodeError(message.error, response);
         return;
       }
       buffer = buffer.subarray(end);

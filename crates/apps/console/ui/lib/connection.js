@@ -16,6 +16,7 @@ const FAILOVER_REASONS = new Set([
   "OUTCOME_UNKNOWN",
   "SPOOLED",
   "CLUSTER_FORMING",
+  "STREAM_BLOCKED",
 ]);
 const CREDENTIAL_REASONS = new Set(["UNAUTHENTICATED", "TOKEN_EXPIRED"]);
 /** The reasons for which a retry would have to wait until staff act. */
@@ -27,6 +28,14 @@ export const HISTORY_CALL = { busyMs: 15 * 60_000 };
 const BACKOFF_MAX_MS = 3_000;
 /** How often the page checks that its node still answers. A dead network does not close a stream. */
 const PROBE_INTERVAL_MS = 5_000;
+/** How often the page asks for the sites' addresses while heartbeats replace the probes. */
+const REFRESH_MS = 60_000;
+/** How long a request may go unanswered before the page checks its node. */
+const SUSPECT_MS = 1_000;
+/** How much earlier than the other sites that node is asked. */
+const HEAD_START_MS = 500;
+/** How long a stream may take to start. A node that finds no leader says so after 10 seconds. */
+const STREAM_START_MS = 12_000;
 /** How long the page avoids a node that did not answer, as long as there is another one. */
 const AVOID_MS = 30_000;
 /** The reason for ending a stream that reopens at the current node. */
@@ -55,6 +64,15 @@ function backoffMs(attempt) {
   return Math.min(BACKOFF_MAX_MS, 100 * 2 ** attempt) * (0.5 + Math.random() / 2);
 }
 
+/** Returns a function that makes one stream count toward `total`, or not. @param {{value: number}} total */
+function counterOf(total) {
+  let isCounted = false;
+  return (/** @type {boolean} */ counts) => {
+    if (counts !== isCounted) total.value += counts ? 1 : -1;
+    isCounted = counts;
+  };
+}
+
 export class Connection {
   /** The bearer token. */
   token = "";
@@ -74,16 +92,24 @@ export class Connection {
   session = new Session();
 
   #heartbeatMs = 0;
+  #probedMs = 0;
   #seeds;
   #unreachable = signal(false);
   #brokenStreams = signal(0);
+  #blockedStreams = signal(0);
   /** The node of each open stream. @type {Map<AbortController, string>} */
   #streams = new Map();
+  /** The node of each request in progress. @type {Map<AbortController, string>} */
+  #requests = new Map();
+  /** The latest check of each node. It is aborted when it ends. @type {Map<string, AbortController>} */
+  #checks = new Map();
   /** When each node last failed to answer. @type {Map<string, number>} */
   #failedMs = new Map();
 
   /** True while the page's data may be stale. */
   reconnecting = computed(() => this.#unreachable.value || this.#brokenStreams.value > 0);
+  /** True while calls are answered, but a stream does not start, as behind a proxy that buffers it. */
+  blocked = computed(() => !this.#unreachable.value && this.#blockedStreams.value > 0);
   /** The endpoint in use, once it is known. */
   endpoint = computed(() => {
     const info = this.info.value;
@@ -104,14 +130,10 @@ export class Connection {
       for (;;) {
         await sleep(PROBE_INTERVAL_MS, signal);
         if (signal?.aborted) return;
-        if (Date.now() - this.#heartbeatMs < 1.5 * PROBE_INTERVAL_MS) continue;
+        const hasHeartbeat = Date.now() - this.#heartbeatMs < 1.5 * PROBE_INTERVAL_MS;
+        if (hasHeartbeat && Date.now() - this.#probedMs < REFRESH_MS) continue;
         // A stream stays at its node when requests move to another.
-        for (const [stream, url] of this.#streams) {
-          if (url === this.url.peek()) continue;
-          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS, signal }).catch(
-            (error) => error instanceof ApiError || stream.abort(),
-          );
-        }
+        for (const url of this.#streams.values()) if (url !== this.url.peek()) void this.#check(url);
         await this.probe(signal);
       }
     })();
@@ -122,9 +144,14 @@ export class Connection {
     const options = { signal, patienceMs: Infinity, anonymous: true, timeoutMs: 4_000 };
     const info = await this.call("ConsoleService/GetConsoleInfo", {}, options).catch(() => undefined);
     if (!info) return;
+    this.#probedMs = Date.now();
     this.clockOffsetMs = Number(info.wallMs) - Date.now();
-    const next = { ...info, wallMs: /** @type {Int64} */ ("0") };
-    if (JSON.stringify(next) !== JSON.stringify(this.info.peek())) this.info.value = next;
+    this.#setInfo({ ...info, wallMs: /** @type {Int64} */ ("0") });
+  }
+
+  /** @param {webConsole.GetConsoleInfoResponse} info */
+  #setInfo(info) {
+    if (JSON.stringify(info) !== JSON.stringify(this.info.peek())) this.info.value = info;
   }
 
   /** Returns the cluster's time, in milliseconds since the Unix epoch. */
@@ -151,9 +178,10 @@ export class Connection {
    * @throws {ApiError}
    */
   async call(method, request, options = {}) {
-    const { signal, keepalive, timeoutMs = ATTEMPT_MS } = options;
+    const { keepalive, timeoutMs = ATTEMPT_MS } = options;
     const response = await this.retry(
-      (url, token) => unary(url, method, request, { token, timeoutMs, signal, keepalive, session: this.session }),
+      (url, token, signal) =>
+        unary(url, method, request, { token, timeoutMs, signal, keepalive, session: this.session }),
       options,
     );
     if (method === this.heartbeatMethod) {
@@ -167,17 +195,22 @@ export class Connection {
   /**
    * Repeats `send` until it succeeds, fails permanently or has failed for `patienceMs`. The options are those of `call`.
    * @template T
-   * @param {(url: string, token: string) => Promise<T>} send
-   * @param {{signal?: AbortSignal, patienceMs?: number, busyMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
+   * @param {(url: string, token: string, signal: AbortSignal) => Promise<T>} send
+   * @param {{signal?: AbortSignal, patienceMs?: number, busyMs?: number, timeoutMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
    * @returns {Promise<T>}
    * @throws {ApiError}
    */
-  async retry(send, { signal, patienceMs = PATIENCE_MS, busyMs = patienceMs, anonymous, avoidSite } = {}) {
+  async retry(
+    send,
+    { signal, patienceMs = PATIENCE_MS, busyMs = patienceMs, timeoutMs = 0, anonymous, avoidSite } = {},
+  ) {
+    // A call that is expected to take long, such as a long poll, says nothing about its node.
+    const suspectMs = timeoutMs > ATTEMPT_MS ? timeoutMs : SUSPECT_MS;
     const startedMs = Date.now();
     for (let attempt = 0; ; attempt++) {
       const [url, token] = [this.#target(avoidSite, attempt), anonymous ? "" : this.token];
       try {
-        const response = await send(url, token);
+        const response = await this.watch(url, (stop) => send(url, token, stop), signal, suspectMs);
         this.#answered(url);
         return response;
       } catch (thrown) {
@@ -192,6 +225,23 @@ export class Connection {
   }
 
   /**
+   * Makes one request to the node at `url`, and checks that node if it takes `suspectMs`. The signal that `send` receives
+   * fires with `signal`, or when the node has gone silent.
+   * @template T @param {string} url @param {(signal: AbortSignal) => Promise<T>} send @param {AbortSignal} [signal]
+   */
+  async watch(url, send, signal, suspectMs = SUSPECT_MS) {
+    const request = new AbortController();
+    const suspicion = setTimeout(() => this.#check(url), suspectMs);
+    this.#requests.set(request, url);
+    try {
+      return await send(signal ? AbortSignal.any([signal, request.signal]) : request.signal);
+    } finally {
+      clearTimeout(suspicion);
+      this.#requests.delete(request);
+    }
+  }
+
+  /**
    * Reads a streaming RPC until `signal` fires, and reopens it after every temporary failure.
    * @template {keyof Streams} Method
    * @param {Method} method
@@ -201,16 +251,14 @@ export class Connection {
    * @throws {ApiError} If the stream is refused permanently.
    */
   async stream(method, request, onResponse, signal) {
-    let isBroken = false;
-    const setBroken = (/** @type {boolean} */ broken) => {
-      if (broken !== isBroken) this.#brokenStreams.value += broken ? 1 : -1;
-      isBroken = broken;
-    };
+    const setBroken = counterOf(this.#brokenStreams);
+    const setBlocked = counterOf(this.#blockedStreams);
     try {
       for (let attempt = 0; !signal.aborted; attempt++) {
         const [url, token, openedMs] = [this.url.peek(), this.token, Date.now()];
         const error = await this.#read(url, method, request(), signal, (response) => {
           setBroken(false);
+          setBlocked(false);
           onResponse(response);
         });
         if (signal.aborted) return;
@@ -219,10 +267,12 @@ export class Connection {
         const delayMs = await this.#recover(error, url, token, attempt);
         if (delayMs === undefined) throw error;
         setBroken(true);
+        setBlocked(error.reason === "STREAM_BLOCKED");
         await sleep(delayMs, signal);
       }
     } finally {
       setBroken(false);
+      setBlocked(false);
     }
   }
 
@@ -233,10 +283,18 @@ export class Connection {
    */
   async #read(url, method, request, signal, onResponse) {
     const attempt = new AbortController();
+    const blocked = new ApiError({ reason: "STREAM_BLOCKED" });
+    const timers = [
+      setTimeout(() => this.#check(url), SUSPECT_MS),
+      setTimeout(() => attempt.abort(blocked), STREAM_START_MS),
+    ];
     this.#streams.set(attempt, url);
     try {
       const options = { token: this.token, signal: AbortSignal.any([signal, attempt.signal]) };
       for await (const response of serverStream(url, method, request, options)) {
+        timers.splice(0).forEach(clearTimeout);
+        // A heartbeat for proxies has no field set.
+        if (Object.values(response).every((value) => value === "0")) continue;
         if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
         if (response.ended) {
           const reason = response.ended.reason.replace("ERROR_REASON_", "");
@@ -255,15 +313,60 @@ export class Connection {
       }
       return new ApiError({ reason: "NODE_DRAINING" });
     } catch (thrown) {
-      return attempt.signal.reason === MOVED ? undefined : toApiError(thrown);
+      return attempt.signal.reason === MOVED ? undefined : toApiError(attempt.signal.reason ?? thrown);
     } finally {
+      timers.forEach(clearTimeout);
       attempt.abort();
       this.#streams.delete(attempt);
     }
   }
 
+  /**
+   * Leaves the node at `url` if another one answers first. Asking all at once skips the other names of a dead site.
+   * @param {string} url
+   */
+  async #check(url) {
+    const others = this.#alternatives(url);
+    if (others.length === 0 || this.#checks.get(url)?.signal.aborted === false) return;
+    const check = new AbortController();
+    this.#checks.set(url, check);
+    const own = this.#ping(url);
+    const rivals = others.map((other) =>
+      sleep(HEAD_START_MS, check.signal).then(() => this.#ping(other, check.signal)),
+    );
+    const fastest = await Promise.any([own, ...rivals]).catch(() => url);
+    check.abort();
+    if (fastest === url) return;
+    const wasCurrent = url === this.url.peek();
+    if (wasCurrent) this.url.value = fastest;
+    this.#failedMs.set(url, Date.now());
+    for (const [request, node] of [...this.#requests, ...this.#streams]) if (node === url) request.abort();
+    // A node that was only slow gets the page back, because it is probably the nearest.
+    const wasSlow = await own.catch(() => "");
+    if (wasSlow && wasCurrent && this.url.peek() === fastest) this.url.value = url;
+  }
+
+  /**
+   * Resolves to `url` if the node there answers, even with a refusal, and learns the sites' addresses from it.
+   * @param {string} url @param {AbortSignal} [signal]
+   */
+  async #ping(url, signal) {
+    signal?.throwIfAborted();
+    // Requests without credentials have their own connections, and so do not wait behind the page's files. Without TLS,
+    // the streams occupy those.
+    const credentials = url.startsWith("https:") ? /** @type {const} */ ("omit") : undefined;
+    const options = { token: "", timeoutMs: ATTEMPT_MS, signal, credentials };
+    const info = await unary(url, "ConsoleService/GetConsoleInfo", {}, options).catch((error) => {
+      if (!(error instanceof ApiError)) throw error;
+    });
+    const known = this.info.peek();
+    if (info && known) this.#setInfo({ ...known, endpoints: info.endpoints });
+    return url;
+  }
+
   /** @param {string} url */
   #answered(url) {
+    this.#checks.get(url)?.abort();
     this.#failedMs.delete(url);
     this.lastContactMs = Date.now();
     this.#unreachable.value = false;
@@ -299,17 +402,19 @@ export class Connection {
     return backoffMs(attempt);
   }
 
-  #moveOn() {
+  /** Returns the other known origins, starting with the one after `url`. @param {string} url */
+  #alternatives(url) {
     // A token that was meant for TLS is never sent in plain text.
-    const scheme = this.#seeds.every((url) => url.startsWith("https:")) ? "https:" : "";
-    const learned =
-      this.info
-        .peek()
-        ?.endpoints.map(({ url }) => url)
-        .filter((url) => url.startsWith(scheme)) ?? [];
-    const urls = [...new Set([...learned, ...this.#seeds])];
-    const next = urls.indexOf(this.url.peek()) + 1;
-    const inTurn = [...urls.slice(next), ...urls.slice(0, next)].filter((url) => url !== this.url.peek());
+    const scheme = this.#seeds.every((seed) => seed.startsWith("https:")) ? "https:" : "http";
+    const { endpoints = [], publicUrl = "" } = this.info.peek() ?? {};
+    const learned = [...endpoints.map((endpoint) => endpoint.url), publicUrl];
+    const urls = [...new Set([...learned.filter((other) => other.startsWith(scheme)), ...this.#seeds])];
+    const next = urls.indexOf(url) + 1;
+    return [...urls.slice(next), ...urls.slice(0, next)].filter((other) => other !== url);
+  }
+
+  #moveOn() {
+    const inTurn = this.#alternatives(this.url.peek());
     const isPromising = (/** @type {string} */ url) => Date.now() - (this.#failedMs.get(url) ?? 0) > AVOID_MS;
     this.url.value = inTurn.find(isPromising) ?? inTurn[0] ?? this.url.peek();
   }
@@ -317,3 +422,6 @@ export class Connection {
 
 /** The page's connection. The annotation lets the SDK's bundler omit it. */
 export const connection = /* @__PURE__ */ new Connection();
+
+/** A connection for the page's own files. It stays at the page's origin for as long as that answers. */
+export const pageServer = /* @__PURE__ */ (() => Object.assign(new Connection(), { info: connection.info }))();

@@ -4,7 +4,7 @@
 // Invariant: `language` changes only after that language's texts have arrived.
 
 import { ApiError } from "./connect.js";
-import { Connection } from "./connection.js";
+import { pageServer } from "./connection.js";
 import { computed, signal } from "./preact.js";
 
 /** @typedef {Record<string, string | number>} Values */
@@ -28,18 +28,17 @@ const pageNamespaces = [];
 /** The language that the page has, or is about to change to. */
 let nextLanguage = "en";
 
-/** The node that served the page. Other nodes do not allow the page to read their assets. */
-const pageOrigin = new Connection([""]);
-
 /** @param {string} name @param {number} [patienceMs] */
 function fetchLocale(name, patienceMs) {
-  async function send() {
-    const response = await fetch(import.meta.resolve(`../locales/${name}.json`));
+  const { pathname } = new URL(import.meta.resolve(`../locales/${name}.json`));
+  /** @param {string} url @param {string} _token @param {AbortSignal} signal */
+  async function send(url, _token, signal) {
+    const response = await fetch(url + pathname, { signal });
     if (response.ok) return response.json();
     const message = `cannot load ${response.url}: HTTP ${response.status}`;
     throw new ApiError({ reason: response.status === 404 ? "NOT_FOUND" : "NETWORK", message });
   }
-  return pageOrigin.retry(send, { patienceMs });
+  return pageServer.retry(send, { patienceMs });
 }
 
 /**

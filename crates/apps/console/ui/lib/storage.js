@@ -4,6 +4,9 @@ import { effect, signal } from "./preact.js";
 
 /** @typedef {"localStorage" | "sessionStorage"} Area */
 
+/** What to call after each `save`. @type {Set<(area: Area) => void>} */
+export const saveListeners = new Set();
+
 /** @template T @param {string} key @param {T} fallback @param {Area} [area] @returns {T} */
 export function load(key, fallback, area = "localStorage") {
   try {
@@ -21,6 +24,7 @@ export function save(key, value, area = "localStorage") {
   } catch {
     // The page keeps working with the value in memory.
   }
+  for (const listener of saveListeners) listener(area);
 }
 
 /** Returns a signal that is stored, and that the browser's other tabs share. @template T @param {string} key @param {T} fallback */

@@ -32,15 +32,9 @@ export const loadWidget = (account) => connection.call("WidgetService/GetWidgetS
 
 /** @param {{account: string}} props */
 export function TryWidgetLink({ account }) {
-  return html`<a class="btn" href="/widget?account=${encodeURIComponent(account)}" target="_blank" rel="noopener">
+  return html`<a class="btn" href="${connection.url.value}/widget?account=${encodeURIComponent(account)}" target="_blank" rel="noopener">
     ${icon("external-link")}${t("tryWidget")}
   </a>`;
-}
-
-/** @param {string} account */
-function embedCode(account) {
-  const attribute = account.replace(/[&"<>]/g, (character) => `&#${character.charCodeAt(0)};`);
-  return `<script src="${location.origin}/widget.js" data-account="${attribute}" async></script>`;
 }
 
 /** A widget that was never saved is turned on by its first save. @param {string} [account] @returns {Promise<Loaded>} */
@@ -150,9 +144,20 @@ function HelpCenterPart({ fields, draft }) {
 
 /** @param {{account: string}} props */
 function EmbedPart({ account }) {
+  const { publicUrl, endpoints } = connection.info.value ?? {};
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("ConsoleService/GetEmbedCode", { account }, { signal });
+  const code = useQuery(load, [account, publicUrl, endpoints]);
   return html`<${Part} title=${t("embed")} action=${html`<${TryWidgetLink} account=${account} />`}>
     <p class="muted">${t("embedText")}</p>
-    <${Copyable} label=${t("embedCode")} text=${embedCode(account)} />
+    ${whenLoaded(
+      code,
+      ({ html: text, contentSecurityPolicy }) => html`<${Copyable} label=${t("embedCode")} text=${text} />
+        <details>
+          <summary>${t("embedPolicy")}</summary>
+          <${Copyable} label=${t("embedPolicy")} text=${contentSecurityPolicy} />
+        </details>`,
+    )}
   <//>`;
 }
 

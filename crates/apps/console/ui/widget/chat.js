@@ -152,7 +152,11 @@ export function Chat({ session, onBack, onRestart }) {
   const isRefusalObsolete = !canWrite && refusal?.reason === "MESSAGE_TOO_LARGE";
   return html`<${Header} conversation=${conversation} onBack=${onBack} onEnd=${() => setConfirmingId(conversation.id.peek())} />
     <div aria-live="polite">
-      ${connection.reconnecting.value && html`<p class="banner warn offline">${icon("wifi-off")}<span><b>${t("reconnecting")}</b> ${t("keepWriting")}</span></p>`}
+      ${
+        connection.reconnecting.value &&
+        html`<p class="banner warn offline">${icon("wifi-off")}
+          <span>${connection.blocked.value ? t("streamBlocked") : html`<b>${t("reconnecting")}</b> ${t("keepWriting")}`}</span></p>`
+      }
     </div>
     ${more && html`<${more.Call} session=${session} isInChat />`}
     ${more && html`<${more.Notices} session=${session} canFold />`}

@@ -4,12 +4,14 @@
 // an app's web view, the window is its own parent, and the app can post the same messages to it.
 
 import { effect, signal } from "../lib/preact.js";
-import { load, save } from "../lib/storage.js";
+import { load, save, saveListeners, storedKeys } from "../lib/storage.js";
 
 /**
  * @typedef {Partial<Record<"language" | "theme" | "name" | "email" | "identity" | "pageUrl" | "position" | "offset" |
  *   "launcher" | "sound", string>> & {fullScreen?: boolean, logoutMs?: number}} Options
  */
+
+/** @typedef {import("../lib/storage.js").Area} Area */
 
 const query = new URLSearchParams(location.search);
 /** The help center names the account in its page. */
@@ -17,7 +19,9 @@ export const account = document.getElementById("customer")?.dataset.account ?? q
 /** True inside the loader's frame. Otherwise the panel fills the window, and there is no launcher. */
 export const isEmbedded = parent !== window && query.has("origin");
 export const hostOrigin = (isEmbedded && query.get("origin")) || location.origin;
-const OPEN_KEY = `widget.${account}.open`;
+const PREFIX = `widget.${account}.`;
+const OPEN_KEY = `${PREFIX}open`;
+const COPY_KEY = `antiphon.widget.@${account}`;
 const LOGOUT_KEY = "widget.logout";
 
 /** The script tag's data attributes, and what the loader knows about its page. */
@@ -32,6 +36,21 @@ export let wasToggledByPage = false;
 
 /** @param {object} message */
 export const tellHost = (message) => void (isEmbedded && parent.postMessage(message, hostOrigin));
+
+/** @param {string} type @param {(message: any) => void} listener */
+export function listenToHost(type, listener) {
+  addEventListener("message", ({ origin, source, data }) => {
+    if (origin === hostOrigin && source === parent && data?.type === type) listener(data);
+  });
+}
+
+/** Returns the widget's entries in the host page's storage. @param {Area} area @returns {Promise<Record<string, string>>} */
+export function readHostStorage(area) {
+  return new Promise((resolve) => {
+    listenToHost("stored", (message) => message.area === area && resolve(Object.fromEntries(message.entries)));
+    tellHost({ type: "read", area });
+  });
+}
 
 /** @param {boolean} open */
 export function toggle(open, byPage = false) {
@@ -53,17 +72,56 @@ export async function connectToHost() {
   const { logoutMs = 0, fullScreen } = options.peek();
   const isForgotten = load(LOGOUT_KEY, 0, "sessionStorage") >= logoutMs;
   if (!isForgotten) (await import("./extras/logout.js")).forgetBefore(LOGOUT_KEY, logoutMs);
+  if (isEmbedded) await Promise.all([keepCopy("localStorage", logoutMs), keepCopy("sessionStorage", logoutMs)]);
   // The panel stays open from page to page, unless it would cover the new page.
   if (isEmbedded && !wasToggled) isOpen.value = !fullScreen && load(OPEN_KEY, false, "sessionStorage");
+}
+
+/**
+ * Keeps a copy of the frame's storage in the host page's, and takes over the copy that another site's frame has left.
+ * Each site has its own origin, so their frames share no other storage.
+ * @param {Area} area @param {number} logoutMs
+ */
+async function keepCopy(area, logoutMs) {
+  const found = (await readHostStorage(area))[COPY_KEY];
+  let hasCopy = !!found;
+  function write() {
+    const keys = storedKeys(PREFIX, area);
+    const entries = Object.fromEntries(keys.map((key) => [key, load(key, null, area)]));
+    const value = JSON.stringify({ origin: location.origin, logoutMs, entries });
+    hasCopy ||= keys.length > 0;
+    if (hasCopy) tellHost({ type: "write", area, key: COPY_KEY, value });
+  }
+  const onSave = (/** @type {Area} */ saved) => saved === area && write();
+  /** @param {string | null} [text] */
+  function adopt(text) {
+    const copy = JSON.parse(text ?? "null");
+    if (!copy || copy.origin === location.origin || copy.logoutMs < logoutMs) return;
+    // Two tabs would otherwise answer each other forever.
+    saveListeners.delete(onSave);
+    // What is missing from a tab's copy has been sent. Local storage also has entries from the company's other hosts.
+    const stale = area === "sessionStorage" ? storedKeys(PREFIX, area) : [];
+    const keys = [...stale, ...Object.keys(copy.entries)].filter((key) => key.startsWith(PREFIX));
+    for (const key of keys) save(key, copy.entries[key], area);
+    for (const key of keys) dispatchEvent(new StorageEvent("storage", { key: `antiphon.${key}` }));
+    saveListeners.add(onSave);
+  }
+  try {
+    adopt(found);
+  } catch (error) {
+    // The next write replaces a copy that the page has damaged.
+    console.error(error);
+  }
+  write();
+  saveListeners.add(onSave);
+  if (area === "localStorage") listenToHost("changed", ({ key, value }) => key === COPY_KEY && adopt(value));
 }
 
 /** @returns {Promise<void>} */
 function receiveOptions() {
   return new Promise((resolve) => {
-    addEventListener("message", ({ origin, source, data }) => {
-      if (origin !== hostOrigin || source !== parent) return;
-      if (data?.type === "toggle") toggle(data.open === true, true);
-      if (data?.type !== "configure") return;
+    listenToHost("toggle", ({ open }) => toggle(open === true, true));
+    listenToHost("configure", (data) => {
       options.value = { ...(!isEmbedded && options.peek()), ...data };
       resolve();
     });

@@ -1,22 +1,29 @@
 // The script that a company adds to its pages: the widget's frame, and `window.Antiphon`. It is served as written.
+//
+// The embed code imports it, and passes its own tag to `_adopt`. It also works as the `src` of a tag.
 (() => {
   /** @type {{Antiphon?: any}} */
   const page = /** @type {object} */ (window);
   const first = document.currentScript;
-  if (!(first instanceof HTMLScriptElement)) return;
-  // A page can include the script twice, and Turbo runs it again for each new body.
-  if (page.Antiphon?._adopt) return page.Antiphon._adopt(first);
+  const adoptOwnTag = () => first instanceof HTMLScriptElement && page.Antiphon._adopt(first, first.src);
+  // A page can include the script twice, a slow site can deliver it late, and Turbo runs it again for each new body.
+  if (page.Antiphon?._adopt) return adoptOwnTag();
 
   const LOGOUT_KEY = "antiphon.logout";
   const STORAGE_PREFIX = "antiphon.widget.";
   const TITLE_BADGE = /^\(\d+\) 💬 ?/;
-  const { origin } = new URL(first.src);
+  const FRAME_WAIT_MS = 5_000;
   const phone = matchMedia("(max-width: 480px), (max-height: 480px)");
   const frame = document.createElement("iframe");
   const events = new EventTarget();
   const observer = new MutationObserver(syncSoon);
   const tagObserver = new MutationObserver(sync);
-  let script = first;
+  const queued = Array.isArray(page.Antiphon) ? page.Antiphon : [];
+  /** The origins that can serve the frame. @type {Set<string>} */
+  const hosts = new Set();
+  let origin = "";
+  let frameTimer = 0;
+  let script = document.createElement("script");
   /** @type {Record<string, string>} */
   const settings = {};
   let mounted = "";
@@ -63,12 +70,12 @@
   /** Keeps the frame in the page, its options current, and the unread count in the title. */
   function sync() {
     const account = script.dataset.account ?? "";
-    const address = `${origin}/widget?${new URLSearchParams({ account, origin: location.origin })}`;
-    if (!document.body) return;
+    const path = `/widget?${new URLSearchParams({ account, origin: location.origin })}`;
+    if (!document.body || !origin) return;
     for (const node of [document, document.documentElement]) observer.observe(node, { childList: true });
     if (document.head) observer.observe(document.head, { childList: true, subtree: true, characterData: true });
     tagObserver.observe(script, { attributes: true });
-    if (!frame.isConnected || mounted !== address) mount(address);
+    if (!frame.isConnected || mounted !== path) mount(path, mountOrder());
 
     const pageUrl = location.origin + location.pathname;
     const options = { ...script.dataset, ...settings, pageUrl, logoutMs, fullScreen: phone.matches };
@@ -80,9 +87,18 @@
     if (title !== document.title.trim()) document.title = title;
   }
 
-  /** @param {string} address */
-  function mount(address) {
-    mounted = address;
+  /** Ends where it starts, because on a slow link every origin seems silent, and the last one may have failed. */
+  function mountOrder() {
+    const others = [...hosts].filter((host) => host !== origin);
+    return others.length > 0 ? [origin, ...others, origin] : [origin];
+  }
+
+  /** Loads the frame from the first origin, and from the next if it stays silent. @param {string} path @param {string[]} origins */
+  function mount(path, [next = "", ...others]) {
+    clearTimeout(frameTimer);
+    if (others.length > 0) frameTimer = setTimeout(() => mount(path, others), FRAME_WAIT_MS);
+    origin = next;
+    mounted = path;
     isConnected = false;
     layout.style = {};
     layout.fillsWindow = false;
@@ -90,7 +106,7 @@
     // The frame stays hidden until it reports a size, which it cannot do on an origin that is not allowed.
     frame.style.cssText =
       "all:initial;display:none;position:fixed;z-index:2147483000;max-width:100%;max-height:100%;color-scheme:light dark";
-    Object.assign(frame, { title: "Chat", allow: "autoplay; microphone", src: address });
+    Object.assign(frame, { title: "Chat", allow: "autoplay; microphone", src: origin + path });
     // Beside the body, the frame survives when the page replaces or morphs it.
     document.documentElement.append(frame);
   }
@@ -138,6 +154,7 @@
   /** @type {Record<string, (message: any) => void>} */
   const handlers = {
     ready() {
+      clearTimeout(frameTimer);
       isConnected = true;
       lastSent = "";
       sync();
@@ -161,7 +178,10 @@
       sync();
     },
     event: ({ name, detail }) => emit(name, detail),
-    // These two stand in for the frame's storage if the browser blocks it.
+    sites({ urls }) {
+      for (const url of urls) hosts.add(url);
+    },
+    // These two carry a chat from one site's frame to another's, and stand in for storage that the browser blocks.
     read({ area }) {
       const entries = withStorage(area, Object.entries) ?? [];
       post({ type: "stored", area, entries: entries.filter(([key]) => key.startsWith(STORAGE_PREFIX)) });
@@ -203,9 +223,14 @@
         reportError(error);
       }
     },
-    _adopt(next) {
-      script = next;
+    _adopt(tag, source) {
+      script = tag;
+      origin ||= new URL(source).origin;
+      for (const host of script.dataset.hosts?.split(" ") ?? []) hosts.add(host);
+      for (const notice of document.querySelectorAll("#antiphon-unavailable")) notice.remove();
+      for (const call of queued.splice(0)) api.push?.(call);
       sync();
+      return true;
     },
   };
 
@@ -225,8 +250,6 @@
   for (const name of ["resize", "scroll"]) visualViewport?.addEventListener(name, place);
   phone.addEventListener("change", sync);
 
-  const queued = Array.isArray(page.Antiphon) ? page.Antiphon : [];
   page.Antiphon = api;
-  for (const call of queued) api.push?.(call);
-  sync();
+  adoptOwnTag();
 })();

@@ -1,11 +1,11 @@
 // The entry point of the customer widget: the launcher, and the panel with its two views.
 
-import { connection } from "../lib/connection.js";
+import { connection, sleep } from "../lib/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { computed, effect, html, render, untracked, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { Chat } from "./chat.js";
 import { Home } from "./home.js";
-import { connectToHost, isEmbedded, isOpen, options, showFrame, toggle, wasToggled } from "./host.js";
+import { connectToHost, isEmbedded, isOpen, options, showFrame, tellHost, toggle, wasToggled } from "./host.js";
 import { t } from "./messages.js";
 import {
   applyAppearance,
@@ -19,6 +19,9 @@ import {
   widget,
 } from "./parts.js";
 import { identify, session } from "./session.js";
+
+/** How often an idle widget asks whether sites were added. */
+const IDLE_REFRESH_MS = 10 * 60_000;
 
 function Panel() {
   const current = session.value;
@@ -92,13 +95,17 @@ async function start() {
   const identity = computed(() => options.value.identity ?? "");
   identity.subscribe((jwt) => void identify(jwt));
 
-  // Most visitors never chat, and their pages make no further calls.
+  // Most visitors never chat, and their pages make almost no calls.
   let isWatching = false;
   effect(() => {
     if (isWatching || !(isOpen.value || session.value?.conversation.id.value)) return;
     isWatching = true;
     untracked(() => void connection.start());
   });
+  void (async () => {
+    for (await sleep(IDLE_REFRESH_MS); !isWatching; await sleep(IDLE_REFRESH_MS)) await connection.probe();
+  })();
+  connection.info.subscribe((known) => tellHost({ type: "sites", urls: known?.endpoints.map(({ url }) => url) }));
   addEventListener("keydown", (event) => event.key === "Escape" && !event.isComposing && toggle(false));
   showFrame(() => t("chat"), isLeft);
   render(html`<${App} />`, document.body);

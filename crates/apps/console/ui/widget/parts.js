@@ -34,6 +34,7 @@ export async function loadExtras() {
   const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
   document.head.append(link);
   [extras.value] = await Promise.all([import("./extras/index.js"), addNamespace("customer"), styled]).catch(() => []);
+  extras.peek()?.loadOptionalParts();
 }
 
 /** @param {AbortSignal} [signal] */

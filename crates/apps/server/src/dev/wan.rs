@@ -171,7 +171,7 @@ async fn write<B: tokio::io::AsyncWrite>(
             return;
         }
     }
-    // The other side may have closed first.
+    // tidy: allow(dropped-error) the other side may have closed first
     let _ = to.shutdown().await;
 }
 

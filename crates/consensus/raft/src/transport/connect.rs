@@ -134,12 +134,17 @@ fn check_welcome(
             answered: welcome.node_id,
             cluster: welcome.cluster_id,
         }),
-        Some(Body::Refused(refused)) => Err(ConnectError::Refused {
-            node: peer,
-            address: address.to_owned(),
-            reason: refused.reason().as_str_name(),
-            detail: refused.detail,
-        }),
+        Some(Body::Refused(refused)) => {
+            if refused.reason() == pb::RefusedReason::Removed {
+                transport.directory.own_removal.cancel();
+            }
+            Err(ConnectError::Refused {
+                node: peer,
+                address: address.to_owned(),
+                reason: refused.reason().as_str_name(),
+                detail: refused.detail,
+            })
+        }
         _ => Err(ConnectError::Unreachable {
             node: peer,
             address: address.to_owned(),

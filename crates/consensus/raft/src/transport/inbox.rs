@@ -219,7 +219,7 @@ impl InboundStream {
                  it and rejoin with an empty data directory",
                 self.from
             );
-            return refusal(pb::RefusedReason::NotAMember, detail);
+            return refusal(pb::RefusedReason::Removed, detail);
         }
         if self.caller.is_some_and(|caller| caller.member != Some(self.from)) {
             let detail = format!(

@@ -200,7 +200,8 @@ async fn removed_node_is_refused_with_instructions() {
     let Err(ConnectError::Refused { reason, detail, .. }) = answer else {
         panic!("the removed node was not refused")
     };
-    assert_eq!(reason, "REFUSED_REASON_NOT_A_MEMBER");
+    assert_eq!(reason, "REFUSED_REASON_REMOVED");
+    assert!(pair.local.transport.directory.own_removal.is_cancelled());
     assert!(detail.contains("node 1") && detail.contains("empty data directory"), "{detail}");
 }
 

@@ -260,7 +260,7 @@ impl ArchiveCore {
         let dir = self.dir.join(file.cell.to_string());
         let temp_path = dir.join(REPLACEMENT_NAME);
         if let Err(error) = self.write_verified(&temp_path, bytes.into()).await {
-            // Free the space. If this fails, the file is removed at the next startup.
+            // tidy: allow(dropped-error) the next startup removes the file
             drop(self.disk.remove(&temp_path).await);
             return Err(error);
         }
@@ -273,6 +273,7 @@ impl ArchiveCore {
         };
         if let Err(fault) = index.run(forget).await {
             self.reset_index(index.generation, &fault);
+            // tidy: allow(dropped-error) the next startup removes the file
             drop(self.disk.remove(&temp_path).await);
             return Err(fault.into());
         }

@@ -253,7 +253,7 @@ impl SegmentWriter {
             disk.sync_dir(&dir).await
         };
         if let Err(error) = begun.await {
-            // Free the space. If this fails, the file is removed at the next startup.
+            // tidy: allow(dropped-error) the next startup removes the file
             drop(disk.remove(&path).await);
             return Err(error);
         }
@@ -323,8 +323,7 @@ impl SegmentWriter {
         let Some(active) = self.active.get(&id) else {
             return;
         };
-        // If truncation fails, the next startup scans the leftover bytes and accepts only intact
-        // blocks.
+        // tidy: allow(dropped-error) the next startup accepts only intact blocks
         drop(active.file.truncate(active.offset).await);
         self.finish_file(id).await;
     }
@@ -338,10 +337,11 @@ impl SegmentWriter {
         if active.records == 0 {
             self.core.state.lock().files.remove(&id);
             self.core.close_handle(id);
+            // tidy: allow(dropped-error) the file has no records
             drop(self.core.disk.remove(&self.core.path(id)).await);
             return;
         }
-        // This sync only persists the last sync marker. The records are already durable.
+        // tidy: allow(dropped-error) only the last sync marker is not durable yet
         drop(active.file.sync().await);
         let has_space = self.core.has_space_for_index().await;
         let (index, entries, bytes) = {

@@ -57,7 +57,16 @@ impl GroupLog {
     /// is left. Entries that are already in flight still fit, so a leader that stops proposing now
     /// leaves no write in doubt.
     pub fn is_full(&self) -> bool {
-        let reserve_bytes = self.core.options.segment_bytes / 4;
+        self.is_full_within(self.core.options.segment_bytes / 4)
+    }
+
+    /// Returns true if the log [is full](Self::is_full), and the writes that may use that quarter
+    /// have left only what elections need.
+    pub fn is_reserve_used_up(&self) -> bool {
+        self.is_full_within(self.core.options.segment_bytes / 32)
+    }
+
+    fn is_full_within(&self, reserve_bytes: u64) -> bool {
         let is_low = self.core.active_free_bytes.load(Ordering::Relaxed) < reserve_bytes;
         (is_low || self.core.is_rolling.load(Ordering::Relaxed))
             && matches!(*self.core.health.borrow(), WalHealth::NoSpace { .. })

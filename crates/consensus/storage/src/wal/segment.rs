@@ -45,7 +45,7 @@ impl LogSegment {
     pub async fn extend(&self, bytes: u64) -> io::Result<()> {
         let filled = write_zeros(&*self.reader, self.bytes, bytes).await;
         if filled.is_err() {
-            // Free the space. If this fails, the extra zeros at the end of the file are harmless.
+            // tidy: allow(dropped-error) this only frees space, and extra zeros are harmless
             drop(self.reader.truncate(self.bytes).await);
         }
         filled
@@ -79,7 +79,7 @@ pub async fn preallocate(
     let temp_path = path.with_extension("wal.new");
     let filled = fill(disk, &temp_path, number, salt, bytes).await;
     if filled.is_err() {
-        // Free the space. If this fails, the file is removed at the next startup.
+        // tidy: allow(dropped-error) the next startup removes the file
         drop(disk.remove(&temp_path).await);
     }
     filled?;

@@ -174,11 +174,11 @@ impl WalWriter {
     async fn stop_background_tasks(&mut self) {
         if let Some(next) = self.next.take() {
             next.abort();
-            // It does not matter whether the task was aborted or finished: an incomplete segment is
-            // removed at the next startup.
+            // tidy: allow(dropped-error) the next startup removes an incomplete segment
             drop(next.await);
         }
         if let Some(collector) = self.collector.take() {
+            // tidy: allow(dropped-error) the executor logs a panic
             drop(collector.await);
         }
     }

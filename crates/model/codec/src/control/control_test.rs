@@ -8,7 +8,7 @@ use topology::command::{
     AbandonCell, AnnounceNode, ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ClusterId,
     ControlCommand, ControlEntry, CreateCell, DecommissionNode, Drain, DrainTarget,
     ForceNewCluster, Join, LayoutChange, NodeAddresses, PlaceCell, RemoveNode, ReplaceSite, Resume,
-    SiteDescriptor, StageLayout, TimingProfile,
+    RetireSite, SiteDescriptor, StageLayout, TimingProfile,
 };
 use types::ids::{CellId, CellTime, MachineVersion, NodeId, RequestId, RoutingConfigVersion};
 
@@ -85,6 +85,11 @@ fn site_and_node_commands() -> impl Strategy<Value = ControlCommand> {
             by,
             target,
         })),
+        names().prop_map(ControlCommand::ForgetSite),
+        (names(), names(), names()).prop_map(|(by, site, successor)| {
+            let request_id = request("r-5");
+            ControlCommand::RetireSite(RetireSite { request_id, by, site, successor })
+        }),
         (names(), names(), names(), any::<[u64; 2]>()).prop_map(|(by, site, successor, nodes)| {
             ControlCommand::ReplaceSite(ReplaceSite {
                 request_id: request("r-5"),

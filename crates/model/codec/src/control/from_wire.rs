@@ -12,7 +12,7 @@ use topology::command::{
     AbandonCell, AnnounceNode, ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ClusterId,
     ControlCommand, ControlEntry, CreateCell, DecommissionNode, Drain, DrainTarget,
     ForceNewCluster, Join, LayoutChange, NodeAddresses, NodeCredential, PlaceCell, RemoveNode,
-    ReplaceSite, Resume, SiteDescriptor, StageLayout, TimingProfile,
+    ReplaceSite, Resume, RetireSite, SiteDescriptor, StageLayout, TimingProfile,
 };
 use topology::layout::Layout;
 use topology::rtt::SiteRtts;
@@ -43,6 +43,8 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
         Stored::NodeAddress(moved) => ControlCommand::NodeAddress(node_address(moved)?),
         Stored::DecommissionNode(cmd) => ControlCommand::RetireNode(decommission_node(cmd)?),
         Stored::ReplaceSite(cmd) => ControlCommand::ReplaceSite(replace_site(cmd)?),
+        Stored::RetireSite(cmd) => ControlCommand::RetireSite(retire_site(cmd)?),
+        Stored::ForgetSite(site) => ControlCommand::ForgetSite(name(site, "forget_site")?),
         Stored::RemoveNode(cmd) => ControlCommand::RemoveNode(RemoveNode {
             request_id: request_id(cmd.request_id.as_ref())?,
             by: name(&cmd.by, "by")?,
@@ -218,6 +220,15 @@ fn replace_site(stored: &pb::ReplaceSite) -> DecodeResult<ReplaceSite> {
         by: name(&stored.by, "by")?,
         site: name(&stored.site, "site")?,
         nodes: stored.nodes.iter().copied().map(NodeId).collect(),
+        successor: name(&stored.successor, "successor")?,
+    })
+}
+
+fn retire_site(stored: &pb::RetireSite) -> DecodeResult<RetireSite> {
+    Ok(RetireSite {
+        request_id: request_id(stored.request_id.as_ref())?,
+        by: name(&stored.by, "by")?,
+        site: name(&stored.site, "site")?,
         successor: name(&stored.successor, "successor")?,
     })
 }

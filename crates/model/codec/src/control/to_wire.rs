@@ -10,8 +10,8 @@ use topology::SiteState;
 use topology::command::{
     AnnounceNode, ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ControlCommand, ControlEntry,
     CreateCell, DecommissionNode, Drain, DrainTarget, Join, LayoutChange, NodeAddresses,
-    NodeCredential, PlaceCell, RemoveNode, ReplaceSite, Resume, SiteDescriptor, StageLayout,
-    TimingProfile,
+    NodeCredential, PlaceCell, RemoveNode, ReplaceSite, Resume, RetireSite, SiteDescriptor,
+    StageLayout, TimingProfile,
 };
 use topology::layout::Layout;
 use topology::rtt::SiteRtts;
@@ -46,6 +46,8 @@ fn command(command: &ControlCommand) -> Stored {
         ControlCommand::NodeAddress(moved) => Stored::NodeAddress(node_address(moved)),
         ControlCommand::RetireNode(cmd) => Stored::DecommissionNode(decommission_node(cmd)),
         ControlCommand::ReplaceSite(cmd) => Stored::ReplaceSite(replace_site(cmd)),
+        ControlCommand::RetireSite(cmd) => Stored::RetireSite(retire_site(cmd)),
+        ControlCommand::ForgetSite(site) => Stored::ForgetSite(site.to_string()),
         ControlCommand::RemoveNode(cmd) => Stored::RemoveNode(remove_node(cmd)),
         ControlCommand::Drain(cmd) => Stored::Drain(drain(cmd)),
         ControlCommand::Resume(cmd) => Stored::Resume(resume(cmd)),
@@ -195,6 +197,15 @@ fn replace_site(replace: &ReplaceSite) -> pb::ReplaceSite {
         site: replace.site.to_string(),
         nodes: replace.nodes.iter().map(|node| node.0).collect(),
         successor: replace.successor.to_string(),
+    }
+}
+
+fn retire_site(retire: &RetireSite) -> pb::RetireSite {
+    pb::RetireSite {
+        request_id: Some(request_id_to_wire(&retire.request_id)),
+        by: retire.by.to_string(),
+        site: retire.site.to_string(),
+        successor: retire.successor.to_string(),
     }
 }
 

@@ -40,6 +40,9 @@ pub(crate) fn routing_config(stored: &pb::RoutingConfig) -> DecodeResult<Routing
                 },
             ))
         })?,
+        former_sites: table("config.former_sites", &stored.former_sites, |row| {
+            Ok((name(&row.id, "config.former_sites")?, name(&row.text, "config.former_sites")?))
+        })?,
         skills: table("config.skills", &stored.skills, |row| {
             Ok((name(&row.id, "config.skills")?, row.text.clone()))
         })?,

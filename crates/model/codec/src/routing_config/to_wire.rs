@@ -27,6 +27,10 @@ pub(crate) fn routing_config(routing_config: &RoutingConfig) -> pb::RoutingConfi
             outsourced_max: site.outsourced_max,
             outsourced_per_hour: site.outsourced_per_hour,
         }),
+        former_sites: rows(&routing_config.former_sites, |id, present| pb::Label {
+            id,
+            text: present.to_string(),
+        }),
         skills: rows(&routing_config.skills, |id, text| pb::Label { id, text: text.clone() }),
         languages: rows(&routing_config.languages, |id, text| pb::Label { id, text: text.clone() }),
         channels: rows(&routing_config.channels, channel),

@@ -67,6 +67,7 @@ pub(super) fn routing_config<'d>(
     let agents = records(reader, root, "agent", agent);
     Some(RoutingConfig {
         tenant: tenant?,
+        former_sites: BTreeMap::new(),
         sites,
         skills,
         languages,

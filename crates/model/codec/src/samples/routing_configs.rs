@@ -449,6 +449,7 @@ pub(crate) fn routing_configs() -> impl Strategy<Value = RoutingConfig> {
         .prop_map(|(criteria, routes, (hours, queues), agents, policy)| RoutingConfig {
             hours,
             tenant: criteria.0,
+            former_sites: BTreeMap::new(),
             sites: routes.0,
             skills: criteria.1,
             languages: criteria.2,
@@ -470,6 +471,7 @@ pub(crate) fn empty_routing_config() -> RoutingConfig {
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
         tenant: "default".parse().expect("well formed"),
+        former_sites: BTreeMap::new(),
         sites: BTreeMap::new(),
         skills: BTreeMap::new(),
         languages: BTreeMap::new(),

@@ -85,6 +85,12 @@ fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
         cluster_version: MachineVersion(stored.cluster_version).max(types::version::FIRST_VERSION),
         next_node: NodeId(stored.next_node),
         next_cell: CellId(stored.next_cell),
+        recovered_from: stored
+            .recovered_from
+            .as_deref()
+            .map(crate::control::from_wire::cluster)
+            .transpose()?,
+        named_sole_voter: stored.sole_voter.map(NodeId),
         ..ControlState::default()
     };
     control_state.buckets.default_cell = stored.first_cell.map(CellId);
@@ -107,6 +113,7 @@ fn load(state: &mut ControlState, store: &mut Records, record: Body) -> DecodeRe
                 failover: site_failover(site.failover)?,
                 drained: site.drained.as_ref().map(drained).transpose()?,
                 rtt_ms: site_rtts(&site.rtts)?,
+                retiring_to: site.retiring_to.as_ref().map(|to| name(to, "site")).transpose()?,
             };
             state.sites.insert(name(&site.site, "site")?, found);
         }

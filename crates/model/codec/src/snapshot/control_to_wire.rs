@@ -36,6 +36,7 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
             failover: site_failover(site.failover).into(),
             drained: site.drained.as_ref().map(drained),
             rtts: site_rtts(&site.rtt_ms),
+            retiring_to: site.retiring_to.as_ref().map(ToString::to_string),
         })
     });
     let nodes = state.nodes.iter();
@@ -129,6 +130,8 @@ fn head(control_state: &ControlState) -> pb::ControlHead {
         next_cell: control_state.next_cell.0,
         first_cell: control_state.buckets.default_cell.map(|cell| cell.0),
         one_cell: cluster.is_some_and(|cluster| cluster.one_cell),
+        recovered_from: control_state.recovered_from.as_ref().map(ToString::to_string),
+        sole_voter: control_state.named_sole_voter.map(|node| node.0),
         layout_version: control_state.layouts.last_version,
         cluster_version: crate::error::required_version_to_wire(control_state.cluster_version),
     }

@@ -261,8 +261,25 @@ pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
         let only = cells.pop().unwrap_or_default();
         return RealtimeStats { agents, ..only };
     }
+    let sites = merge_sites(cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.sites)));
+    let mut alone: Vec<CellStats> =
+        cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.cells)).collect();
+    alone.sort_by(|one, other| one.cell.cmp(&other.cell));
+    RealtimeStats {
+        missing_cells: cells.iter().flat_map(|cell| cell.missing_cells.clone()).collect(),
+        applied_index: cells.iter().map(|cell| cell.applied_index).sum(),
+        sites,
+        cells: alone,
+        agents,
+        queues: merge_queues(cells.into_iter().map(|cell| cell.queues)),
+        ..RealtimeStats::default()
+    }
+}
+
+/// Adds up the views that name the same site, and sorts them by name.
+pub fn merge_sites(views: impl IntoIterator<Item = SiteView>) -> Vec<SiteView> {
     let mut sites: BTreeMap<String, SiteView> = BTreeMap::new();
-    for view in cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.sites)) {
+    for view in views {
         let site = sites.entry(view.site.clone()).or_default();
         site.site = view.site;
         site.agents += view.agents;
@@ -275,18 +292,7 @@ pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
             site.kpis = Some(merge_kpis(site.kpis.take(), figures));
         }
     }
-    let mut alone: Vec<CellStats> =
-        cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.cells)).collect();
-    alone.sort_by(|one, other| one.cell.cmp(&other.cell));
-    RealtimeStats {
-        missing_cells: cells.iter().flat_map(|cell| cell.missing_cells.clone()).collect(),
-        applied_index: cells.iter().map(|cell| cell.applied_index).sum(),
-        sites: sites.into_values().collect(),
-        cells: alone,
-        agents,
-        queues: merge_queues(cells.into_iter().map(|cell| cell.queues)),
-        ..RealtimeStats::default()
-    }
+    sites.into_values().collect()
 }
 
 fn sort_worst_first(views: &mut [QueueView]) {
@@ -354,27 +360,32 @@ fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (Sit
         view.agents_suspect += u32::from(!is_alive);
         sums.occupancy = sums.occupancy.plus(state.occupancy(agent));
     }
+    // Conversations and totals keep the ID that their site had when they began.
+    let current = |site: &SiteId| {
+        let renamed = state.routing_config().and_then(|config| config.former_sites.get(site));
+        renamed.unwrap_or(site).clone()
+    };
     for queue in state.queues() {
         let next_wait = next_waits.get(queue.name.as_str()).copied();
         for (site, gauges) in state.gauges(&queue.name) {
-            let (view, _) = sites.entry(site.clone()).or_default();
+            let (view, _) = sites.entry(current(site)).or_default();
             let open =
                 gauges.with_bot + gauges.waiting + gauges.offered + gauges.active + gauges.on_hold;
             view.conversations +=
                 count(open + gauges.waiting_asynchronous + gauges.wrap_up + gauges.quarantined);
         }
         for (site, gauges) in state.waiting_by_site(&queue.name) {
-            let (view, _) = sites.entry(site).or_default();
+            let (view, _) = sites.entry(current(&site)).or_default();
             view.waiting += count(gauges.waiting);
             view.waiting_asynchronous += count(gauges.waiting_asynchronous);
         }
         for (site, since) in state.oldest_waiting_by_site(&queue.name) {
-            let (_, sums) = sites.entry(site).or_default();
+            let (_, sums) = sites.entry(current(&site)).or_default();
             sums.longest_wait_ms = sums.longest_wait_ms.max(state.now().since_ms(since));
             sums.next_wait = longer_wait(sums.next_wait, next_wait);
         }
         for (site, totals) in queue.recent(state.now()) {
-            let (_, sums) = sites.entry(site).or_default();
+            let (_, sums) = sites.entry(current(&site)).or_default();
             sums.recent = sums.recent.plus(&totals);
             sums.next_wait = longer_wait(sums.next_wait, next_wait);
         }

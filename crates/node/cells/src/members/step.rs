@@ -15,6 +15,8 @@ pub(super) struct MembershipObservation {
     pub(super) leader: u64,
     /// The desired voters.
     pub(super) wanted: BTreeSet<u64>,
+    /// The nodes that should follow the log without a vote.
+    pub(super) copies: BTreeSet<u64>,
     /// The current voters.
     pub(super) voters: BTreeSet<u64>,
     /// True if a membership change is in progress (joint consensus).
@@ -49,7 +51,11 @@ pub(super) fn next(observed: &MembershipObservation) -> Option<MembershipAction>
         return Some(MembershipAction::SetVoters(wanted.clone()));
     }
     if wanted == voters {
-        let idle = observed.learners.iter().find(|node| !wanted.contains(node));
+        if let Some(node) = observed.copies.iter().find(is_non_member) {
+            return Some(MembershipAction::AddLearner(*node));
+        }
+        let is_needed = |node: &u64| wanted.contains(node) || observed.copies.contains(node);
+        let idle = observed.learners.iter().find(|node| !is_needed(node));
         return idle.map(|node| MembershipAction::RemoveLearner(*node));
     }
     let ready = wanted.difference(voters).all(|node| observed.caught_up.contains(node));
@@ -85,6 +91,7 @@ mod tests {
         MembershipObservation {
             leader: 1,
             wanted: set(wanted),
+            copies: BTreeSet::new(),
             voters: set(voters),
             is_joint: false,
             learners: set(learners),
@@ -99,6 +106,17 @@ mod tests {
             ..observed(&[1, 2, 3], &[1, 2, 3], &[], &[1, 2, 3])
         };
         assert_eq!(next(&left), Some(MembershipAction::SetVoters([1, 2, 3].into())));
+    }
+
+    #[test]
+    fn copy_becomes_a_learner_and_stays_one() {
+        let with_learners = |learners| MembershipObservation {
+            copies: [2].into(),
+            ..observed(&[1], &[1], learners, &[])
+        };
+        assert_eq!(next(&with_learners(&[])), Some(MembershipAction::AddLearner(2)));
+        assert_eq!(next(&with_learners(&[2, 3])), Some(MembershipAction::RemoveLearner(3)));
+        assert_eq!(next(&with_learners(&[2])), None);
     }
 
     #[test]

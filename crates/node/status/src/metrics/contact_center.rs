@@ -148,6 +148,14 @@ impl CellMetrics {
             agents: agents(state),
         })
     }
+
+    /// Ends the series of each retired site once its last conversation has ended.
+    pub(super) fn without_sites(mut self, is_retired: impl Fn(&str) -> bool) -> Self {
+        for queue in &mut self.queues {
+            queue.sites.retain(|site, (_, open)| !is_retired(site) || *open != Gauges::default());
+        }
+        self
+    }
 }
 
 fn queues(cell: &Cell, now: CellTime) -> Vec<QueueMetrics> {

@@ -108,7 +108,10 @@ fn majority(voters: usize, responses: &BTreeMap<u64, ReplicaHashes>) -> Option<(
 pub(super) enum CollectOutcome {
     /// A majority reported these hashes.
     Agreed(ChainHashes),
-    /// No value has a majority. Contains a description for operators.
+    /// Too few voters have reported, and those that have agree.
+    Incomplete,
+    /// Voters have reported different hashes, and none has a majority. Contains a description for
+    /// operators.
     NotAgreed(String),
 }
 
@@ -127,6 +130,12 @@ async fn collect(deps: HashFetcher, voters: Vec<u64>, index: LogIndex) -> Collec
         if let Some((log, machine)) = majority(count, &responses) {
             return CollectOutcome::Agreed(ChainHashes { index, log, machine });
         }
+    }
+    let mut reported =
+        responses.values().filter(|seen| matches!(seen, ReplicaHashes::Available { .. }));
+    let first = reported.next();
+    if reported.all(|other| Some(other) == first) {
+        return CollectOutcome::Incomplete;
     }
     CollectOutcome::NotAgreed(disagreement(index, &responses))
 }
@@ -228,7 +237,7 @@ impl Checkpointer {
     }
 
     /// Handles the result of a collection. Returns the hashes to propose, or raises an alarm if
-    /// there was no majority.
+    /// the voters contradict each other.
     pub(super) fn on_collected(
         &mut self,
         deps: &LeaderDeps,
@@ -240,6 +249,12 @@ impl Checkpointer {
                 self.proposing = true;
                 alarm.lock().take();
                 Some(mark)
+            }
+            // The status report shows voters that are down or behind.
+            CollectOutcome::Incomplete => {
+                tracing::debug!(cell = deps.cell.name(), "a checkpoint waits for more voters");
+                self.not_before = Instant::now() + FAILURE_BACKOFF;
+                None
             }
             CollectOutcome::NotAgreed(disagreement) => {
                 tracing::error!(

@@ -346,11 +346,12 @@ impl<'a> LeaderTerm<'a> {
         loop {
             let entry = self.barrier_entry(barrier);
             let payload = deps.core.stamp(Command::LeaderStarted(entry));
+            // Without the barrier, a cell whose disks are full could serve no read and no backup.
             let outcome = tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => return false,
                 () = term_ended(leadership, term) => return false,
-                outcome = deps.core.group.propose(term, payload) => outcome,
+                outcome = deps.core.group.propose_in_reserve(term, payload) => outcome,
             };
             match outcome {
                 Ok(_) => return true,

@@ -160,6 +160,19 @@ async fn checkpoint_tolerates_one_dissenting_voter_but_not_two() {
     assert_eq!(leader.cell.view().checkpoint_alarm(), None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn voters_that_have_not_reported_yet_raise_no_alarm() {
+    let leader = TestLeader::new().await;
+    leader.voters.overrides.lock().insert(2, ReplicaHashes::Behind);
+    leader.voters.overrides.lock().insert(3, ReplicaHashes::Unknown);
+    leader.wait(120).await;
+    assert_eq!(leader.last(), None, "one of three is not a majority");
+    assert_eq!(leader.cell.view().checkpoint_alarm(), None);
+    leader.voters.overrides.lock().clear();
+    leader.wait(20).await;
+    assert!(leader.last().is_some(), "the leader asks again");
+}
+
 fn entry(command: Command) -> Vec<u8> {
     codec::cell::encode_entry(&Entry { at: CellTime(1), wall_ms: 1, command, txn: None })
 }

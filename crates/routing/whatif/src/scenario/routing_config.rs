@@ -50,6 +50,7 @@ pub(crate) fn build_routing_config(
     let sites = SITES.iter();
     RoutingConfig {
         tenant: name("default"),
+        former_sites: BTreeMap::new(),
         sites: sites.clone().map(|site| (name(site.name), site.site_config())).collect(),
         skills: BTreeMap::new(),
         languages: sites

@@ -41,7 +41,7 @@ impl Authenticator for Auth {
         if let Some(key) = token.strip_prefix(api_keys::PREFIX) {
             return api_keys::authenticate(self, key);
         }
-        let claims = self.signer().verify(token, self.context.now_ms())?;
+        let claims = self.verify_token(token)?;
         match claims.subject {
             Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
             Subject::Visitor(visitor) => {

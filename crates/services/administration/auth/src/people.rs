@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, already_exists, field_invalid};
@@ -134,27 +135,47 @@ async fn invite(
     call: &ForwardCall,
 ) -> Result<v1::InviteUsersResponse, Refusal> {
     let store = &auth.context.store;
-    let rule = || Box::pin(decide_invitations(auth, request, call));
+    let rule = || {
+        Box::pin(async {
+            let decided = store.after_barriers(decide_invitations(auth, request)).await?;
+            agents::apply(auth, call, decided.edits).await?;
+            Ok((decided.transaction, decided.response))
+        })
+    };
     // The log stores the rule's response, so the links are added afterward.
     let mut response: v1::InviteUsersResponse =
         store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
-    for invitation in &mut response.invitations {
-        let name = invitation.user.as_ref().map_or("", |user| user.name.as_str());
-        let user = store.existing::<User>(CONTROL_GROUP, name).await?.value;
-        if !user.has_joined() {
-            let language = Some(request.language.as_str());
-            let link = password_links::issue(auth, &user, user.link_expires_wall_ms, language);
-            invitation.link = Some(link.await);
-        }
-    }
+    let invitations = response.invitations.iter_mut();
+    try_join_all(invitations.map(|invitation| add_link(auth, invitation, &request.language)))
+        .await?;
     Ok(response)
+}
+
+async fn add_link(
+    auth: &Auth,
+    invitation: &mut v1::Invitation,
+    language: &str,
+) -> Result<(), Refusal> {
+    let name = invitation.user.as_ref().map_or("", |user| user.name.as_str());
+    let user = auth.context.store.existing::<User>(CONTROL_GROUP, name).await?.value;
+    if !user.has_joined() {
+        let link = password_links::issue(auth, &user, user.link_expires_wall_ms, Some(language));
+        invitation.link = Some(link.await);
+    }
+    Ok(())
+}
+
+/// What inviting people changes.
+struct Invitations {
+    transaction: Transaction,
+    edits: Vec<AgentEdit>,
+    response: v1::InviteUsersResponse,
 }
 
 async fn decide_invitations(
     auth: &Auth,
     request: &v1::InviteUsersRequest,
-    call: &ForwardCall,
-) -> Result<(Transaction, v1::InviteUsersResponse), Refusal> {
+) -> Result<Invitations, Refusal> {
     let mut transaction = Transaction::default();
     let mut response = v1::InviteUsersResponse::default();
     let mut names = Vec::new();
@@ -194,8 +215,7 @@ async fn decide_invitations(
         emails.push(email);
         response.invitations.push(v1::Invitation { user: Some(user.into()), link: None });
     }
-    agents::apply(auth, call, edits).await?;
-    Ok((transaction, response))
+    Ok(Invitations { transaction, edits, response })
 }
 
 /// Gives a new, imported, removed or still invited person what the invitation says.

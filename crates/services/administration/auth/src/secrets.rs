@@ -71,8 +71,9 @@ async fn set(
         }
         let mut transaction = Transaction::default();
         transaction.put(&sealed);
-        // Replacing a leaked secret must work while the store is full.
-        if auth.get::<SealedValue>(&name).await?.is_some() {
+        // Replacing a leaked secret must work while the store is full, and so must a first backup.
+        if purpose == Some(SecretPurpose::Backup) || auth.get::<SealedValue>(&name).await?.is_some()
+        {
             transaction.use_reserve();
         }
         Ok((transaction, v1::SetSecretResponse {}))

@@ -6,15 +6,14 @@
 //! Invariant: an identity never takes over another user's name or agent. It only completes an invited
 //! or imported person who has never joined, if the provider has verified that person's address.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal, permission_denied, unauthenticated};
 use requests::{limits, normalize};
-use service_kit::{
-    CONTROL_GROUP, ClusterNode, Stored, Transaction, not_allowed, retry_on_conflict,
-};
+use service_kit::{CONTROL_GROUP, Stored, Transaction, not_allowed, retry_on_conflict};
 
 use crate::oidc::{Attempt, Identity, Provider};
 use crate::stored::User;
@@ -39,17 +38,13 @@ fn sealing_name(auth: &Auth) -> String {
     format!("sso attempt of {}", auth.context.cluster_id)
 }
 
-/// Returns true for the console's sign-in page on a node, and for the CLI's loopback address
-/// (RFC 8252, section 7.3). The text must match exactly, because parsers of URLs disagree.
-fn is_own_redirect(uri: &str, nodes: &[ClusterNode]) -> bool {
+/// Returns true for the console's sign-in page at one of `origins`, and for the CLI's loopback
+/// address (RFC 8252, section 7.3). The text must match exactly, because parsers of URLs disagree.
+fn is_own_redirect(uri: &str, origins: &BTreeSet<String>) -> bool {
     let port =
         uri.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.strip_suffix("/callback"));
     let is_cli = port.is_some_and(|port| !port.starts_with('+') && port.parse::<u16>().is_ok());
-    let is_console = |node: &ClusterNode| {
-        let page = url::Url::parse(&node.public_url).and_then(|origin| origin.join("/sign-in"));
-        page.is_ok_and(|page| page.as_str() == uri)
-    };
-    is_cli || nodes.iter().any(is_console)
+    is_cli || uri.strip_suffix("/sign-in").is_some_and(|origin| origins.contains(origin))
 }
 
 async fn start(
@@ -57,9 +52,9 @@ async fn start(
     request: &v1::StartSsoRequest,
 ) -> Result<v1::StartSsoResponse, Refusal> {
     let provider = provider(auth)?;
-    if !is_own_redirect(&request.redirect_uri, &auth.context.cluster.nodes()) {
+    if !is_own_redirect(&request.redirect_uri, &auth.context.addresses().accepted()) {
         let problem =
-            "must be /sign-in at a node's listen.public_url, or http://127.0.0.1:PORT/callback";
+            "must be /sign-in at an address of the cluster, or http://127.0.0.1:PORT/callback";
         return Err(field_invalid("redirect_uri", problem));
     }
     let attempt = Attempt {
@@ -245,10 +240,9 @@ mod tests {
 
     #[test]
     fn only_the_console_and_the_cli_are_redirect_addresses() {
-        let public_url = "https://fra.example.com:443".to_owned();
-        let nodes = [ClusterNode { public_url, ..ClusterNode::default() }, ClusterNode::default()];
+        let origins = BTreeSet::from(["https://fra.example.com".to_owned()]);
         for uri in ["https://fra.example.com/sign-in", "http://127.0.0.1:7499/callback"] {
-            assert!(is_own_redirect(uri, &nodes), "{uri}");
+            assert!(is_own_redirect(uri, &origins), "{uri}");
         }
         for uri in [
             "https://example.org/sign-in",
@@ -260,7 +254,7 @@ mod tests {
             "http://127.0.0.1:1@example.org/callback",
             "/sign-in",
         ] {
-            assert!(!is_own_redirect(uri, &nodes), "{uri}");
+            assert!(!is_own_redirect(uri, &origins), "{uri}");
         }
     }
 }

@@ -96,6 +96,21 @@ impl Signer<'_> {
     }
 }
 
+impl crate::Auth {
+    /// Returns the claims of a token of this cluster, or of a visitor's token from before a recovery.
+    /// Staff must sign in again, because the recovery may have lost the end of a session.
+    pub(crate) fn verify_token(&self, token: &str) -> Result<Claims, Refusal> {
+        let now_ms = self.context.now_ms();
+        self.signer().verify(token, now_ms).or_else(|refused| {
+            let former = self.context.cluster.recovered_from();
+            let claims = former.and_then(|cluster_id| {
+                Signer { cluster_id: &cluster_id, ..self.signer() }.verify(token, now_ms).ok()
+            });
+            claims.filter(|claims| matches!(claims.subject, Subject::Visitor(_))).ok_or(refused)
+        })
+    }
+}
+
 /// Returns the refusal for a credential that is malformed, forged or revoked.
 pub(crate) fn invalid() -> Refusal {
     unauthenticated("the token or API key is invalid or was revoked")

@@ -161,7 +161,7 @@ async fn link_identities(
 /// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so
 /// that the backend decides how long they stay signed in.
 fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor, Refusal> {
-    match auth.signer().verify(&request.previous_token, auth.context.now_ms())?.subject {
+    match auth.verify_token(&request.previous_token)?.subject {
         Subject::Visitor(visitor)
             if !visitor.verified
                 && visitor.conversation_id.is_empty()

@@ -60,7 +60,7 @@ impl Timer for Scheduler {
             Err(refused) => return Err(refused),
         };
         let due_wall_ms = service.context.now_ms() + delay_ms;
-        writes.update(&due, &Schedule { due_wall_ms });
+        writes.update(&due, &Schedule { due_wall_ms }).use_reserve();
         service.context.store.commit(group, writes).await.map(drop)
     }
 }
@@ -78,6 +78,7 @@ impl Timer for Runner {
         let due = Stored::<CatalogEntry>::decode(due)?;
         let store = &service.context.store;
         let mut writes = Transaction::default();
+        writes.use_reserve();
         if due.value.cluster_id != service.context.cluster_id {
             writes.delete::<CatalogEntry>(&due.value.id());
         } else if due.value.is_running() {
@@ -153,7 +154,7 @@ impl Service {
             ..CatalogEntry::default()
         };
         let mut writes = Transaction::default();
-        writes.create(&entry);
+        writes.create(&entry).use_reserve();
         Ok((writes, entry.id()))
     }
 
@@ -165,7 +166,7 @@ impl Service {
             Err(BackupError::Cluster("a failover interrupted the backup".to_owned()))
         } else {
             let mut claim = Transaction::default();
-            claim.update(&entry, &entry.value);
+            claim.update(&entry, &entry.value).use_reserve();
             let Some(revision) = store.commit(CONTROL_GROUP, claim).await? else {
                 return Ok(());
             };
@@ -197,7 +198,7 @@ impl Service {
                 }
             }
         }
-        writes.update(&entry, &finished);
+        writes.update(&entry, &finished).use_reserve();
         if store.commit(CONTROL_GROUP, writes).await?.is_some()
             && let Err(error) = self.prune(&finished.id(), &settings).await
         {
@@ -294,7 +295,8 @@ impl Service {
     }
 
     /// Chooses a node that has finished its purge. Waits for the usual one first, because another
-    /// one has to upload its whole archive.
+    /// one has to upload its whole archive. If its disk is too full for the purge and there is no other
+    /// node, a backup with the remains of erased customers is better than none.
     async fn choose_writer(&self, target: &Target, previous: &str) -> Result<String> {
         let usual = self.choose_node(target, previous).await?;
         let deadline = Instant::now() + PURGE_WAIT;
@@ -302,10 +304,17 @@ impl Service {
             if !self.replicas.is_purging(&usual) {
                 return Ok(usual);
             }
+            if self.replicas.lacks_space_to_purge(&usual) {
+                break;
+            }
             sleep(PURGE_POLL_INTERVAL).await;
         }
         let mut purged = self.candidates(target, previous)?;
         purged.retain(|node| !self.replicas.is_purging(node));
+        if purged.is_empty() && self.replicas.lacks_space_to_purge(&usual) {
+            tracing::warn!(node = usual, "backing up a replica that lacks the space to be purged");
+            return Ok(usual);
+        }
         if purged.is_empty() {
             return Err(BackupError::Cluster(format!(
                 "{usual} has not finished purging erased customers; run `antiphon retention purge` \
@@ -387,7 +396,7 @@ impl Service {
         for expired in
             catalog.iter().map(|stored| stored.value.id()).filter(|id| !kept.contains(id))
         {
-            writes.delete::<CatalogEntry>(&expired);
+            writes.delete::<CatalogEntry>(&expired).use_reserve();
         }
         if !writes.is_empty() {
             self.context.store.commit(CONTROL_GROUP, writes).await?;

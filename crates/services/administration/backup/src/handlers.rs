@@ -106,6 +106,7 @@ async fn set_settings(
         let since_wall_ms = if before.revision == 0 { now_ms } else { before.value.since_wall_ms };
         let stored = Settings { settings: Some(settings), since_wall_ms };
         let mut writes = store.replace(&stored, request.revision).await?;
+        writes.use_reserve();
         if interval_ms == 0 {
             writes.delete::<Schedule>(SINGLETON);
         } else if interval_ms != before.value.settings.unwrap_or_default().interval_ms {
@@ -152,7 +153,7 @@ async fn verify(
         let mut writes = Transaction::default();
         let backup = entry.backup.get_or_insert_default();
         backup.set_verification(v1::VerificationState::Running);
-        writes.update(&found, &entry);
+        writes.update(&found, &entry).use_reserve();
         Ok((writes, v1::VerifyBackupResponse { backup_id: entry.id() }))
     };
     service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await

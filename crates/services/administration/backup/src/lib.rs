@@ -26,6 +26,9 @@
 //!
 //! Invariant: a backup refers only to its own objects and to those that the previous complete backup
 //! refers to. Pruning never touches the objects of a later backup, so it needs no lock.
+//!
+//! Invariant: full disks prevent no backup. It writes to no cell, and its transactions in the control
+//! group [use the reserve](service_kit::Transaction::use_reserve).
 
 mod coordinator;
 mod data_export;
@@ -56,6 +59,7 @@ use types::routing_config::Residency;
 
 pub use key::RecoveryKey;
 pub use metrics::METRICS;
+pub use model::uses_of_nodes;
 pub use reader::{ListedBackup, Sources, StoredBackup, StoredState};
 
 service_kit::include_messages!("antiphon.backup", stored);
@@ -139,6 +143,13 @@ pub trait Replicas: Send + Sync + 'static {
     /// hold erased customers.
     fn is_purging(&self, node: &str) -> bool;
 
+    /// Returns true if a node cannot complete its purge until it has more disk space.
+    fn lacks_space_to_purge(&self, node: &str) -> bool;
+
+    /// Waits until the local replica of a group has reached a position that a [`ports::Scope`] has
+    /// seen. Returns false if there is no such replica.
+    async fn reach(&self, group: u32, position: u64) -> bool;
+
     /// Captures the local replica of a group. For a cell, the files in `archive/CELL` then have every
     /// conversation that has left this state, apart from the dropped ones and those that a rewrite
     /// has removed.
@@ -162,7 +173,26 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc<dyn Replicas>) {
     service_kit::use_links!(registry, context.links, [stored_files]);
+    context.names_sites::<stored::Settings>(|record, rename| {
+        if let Some(settings) = &mut record.settings {
+            rename_site(&mut settings.destination, &mut settings.cells, rename);
+        }
+    });
+    context.names_sites::<stored::ExportSettings>(|record, rename| {
+        if let Some(settings) = &mut record.settings {
+            rename_site(&mut settings.destination, &mut settings.cells, rename);
+        }
+    });
     start(context, registry, replicas);
+}
+
+fn rename_site(
+    default: &mut Option<v1::Destination>,
+    cells: &mut [v1::CellDestination],
+    rename: service_kit::SiteRename<'_>,
+) {
+    let of_cells = cells.iter_mut().flat_map(|cell| &mut cell.destination);
+    rename.apply(of_cells.chain(default).flat_map(|destination| &mut destination.sites));
 }
 
 fn start(

@@ -111,6 +111,7 @@ impl Service {
             destination: Some(target.destination.clone()),
             cluster_id: self.context.cluster_id.clone(),
         });
+        writes.use_reserve();
         self.context.store.commit(CONTROL_GROUP, writes).await?;
         Ok(target)
     }

@@ -10,7 +10,7 @@ use types::routing_config::Residency;
 use crate::jobs::Target;
 use crate::storage::is_bucket;
 use crate::stored::{
-    Barrier, CatalogEntry, CurrentKey, LocatedPart, Part, PartReference, Schedule, Settings,
+    CatalogEntry, CurrentKey, LocatedPart, Part, PartReference, Schedule, Settings,
 };
 use crate::v1::{Backup, BackupSettings, BackupState, Destination, VerificationState};
 
@@ -32,11 +32,6 @@ service_kit::entity!(|schedule| Schedule {
 });
 service_kit::entity!(|key| CurrentKey {
     kind: "backup_key",
-    reserved: true,
-    id: SINGLETON.to_owned(),
-});
-service_kit::entity!(|barrier| Barrier {
-    kind: "backup_barrier",
     reserved: true,
     id: SINGLETON.to_owned(),
 });
@@ -128,6 +123,24 @@ impl LocatedPart {
         let summary = self.part.as_ref().and_then(|part| part.summary.as_ref());
         summary.map_or("", |summary| &summary.node)
     }
+}
+
+/// Returns a message for each destination that only one of these nodes writes to.
+///
+/// # Errors
+/// Fails if the settings are corrupt.
+pub fn uses_of_nodes(
+    control: &service_kit::Snapshot,
+    nodes: &[String],
+) -> Result<Vec<String>, Refusal> {
+    let stored = control.get::<Settings>(SETTINGS_ID)?;
+    let settings = stored.and_then(|stored| stored.value.settings).unwrap_or_default();
+    let of_cells = settings.cells.iter().flat_map(|cell| &cell.destination);
+    let used = of_cells.chain(&settings.destination).filter(|used| nodes.contains(&used.node));
+    let describe = |Destination { url, node, .. }: &Destination| {
+        format!("backups go to {url} on node {node}: choose another destination, and take a backup")
+    };
+    Ok(used.map(describe).collect())
 }
 
 impl BackupSettings {

@@ -44,6 +44,7 @@ struct World {
     dropped_upto: Mutex<u64>,
     archive_rewrites: Mutex<u64>,
     is_purging: Mutex<bool>,
+    lacks_space_to_purge: Mutex<bool>,
     /// The attachments of every cell. `None` is one that cannot be read.
     files: Mutex<BTreeMap<&'static str, Option<&'static str>>>,
 }
@@ -80,6 +81,14 @@ impl Replicas for World {
 
     fn is_purging(&self, _: &str) -> bool {
         *self.is_purging.lock()
+    }
+
+    fn lacks_space_to_purge(&self, _: &str) -> bool {
+        *self.lacks_space_to_purge.lock()
+    }
+
+    async fn reach(&self, _: u32, _: u64) -> bool {
+        true
     }
 
     async fn export(&self, group: u32) -> io::Result<ReplicaState> {
@@ -388,6 +397,14 @@ async fn backup_waits_for_the_purge_of_its_node_and_fails_if_that_takes_too_long
     assert_eq!(node.back_up().await.state(), BackupState::Running);
     *node.world.is_purging.lock() = false;
     assert_eq!(node.list().await[0].state(), BackupState::Complete);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_does_not_wait_for_a_purge_that_lacks_disk_space() {
+    let node = Fixture::with(settings()).await;
+    *node.world.is_purging.lock() = true;
+    *node.world.lacks_space_to_purge.lock() = true;
+    assert_eq!(node.back_up().await.state(), BackupState::Complete);
 }
 
 #[tokio::test(start_paused = true)]

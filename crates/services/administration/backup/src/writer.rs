@@ -16,13 +16,14 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use platform::{CreateMode, DiskQueue, OpenFileOptions};
-use ports::RecordReplica;
+use ports::{RecordReplica, Scope};
 use prost::Message as _;
-use service_kit::{CONTROL_GROUP, Snapshot, StoredFile, Transaction, group_name};
+use records::Query;
+use service_kit::{CONTROL_GROUP, Snapshot, StoredFile, group_name};
 
 use crate::format::{CONCURRENT_REQUESTS, ObjectNames, Objects};
 use crate::storage::or_default_if_missing;
-use crate::stored::{Barrier, File, FilePage, Object, Part, PartIndex, WritePart};
+use crate::stored::{File, FilePage, Object, Part, PartIndex, WritePart};
 use crate::{BackupError, Result, Service, v1};
 
 /// The size of the pieces of an archive file. A file that has grown repeats only its last piece.
@@ -199,16 +200,16 @@ impl PartWriter<'_> {
         })
     }
 
-    /// Waits until the local replica has every write that was acknowledged before this call.
+    /// Waits until the local replica has every write that was acknowledged before this call. This only
+    /// reads, because a cell whose disks are full accepts no write.
     async fn catch_up(&self) -> Result<Arc<dyn RecordReplica>> {
         let store = &self.service.context.store;
-        let mut writes = Transaction::default();
         let behind = || BackupError::Cluster("the replica is not up to date".to_owned());
         let replica = store.replica(self.group).ok_or_else(behind)?;
-        writes.put(&Barrier {});
-        let revision = store.commit(self.group, writes).await?.ok_or_else(behind)?;
-        let mut revisions = replica.revisions();
-        let reached = async { revisions.wait_for(|applied| *applied >= revision).await.is_ok() };
+        let scope = Scope::background("backup");
+        let barrier = async { store.query(self.group, Query::Receipt(String::new()), None).await };
+        scope.run(barrier).await?;
+        let reached = self.service.replicas.reach(self.group, scope.seen_of(self.group));
         match tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await {
             Ok(true) => Ok(replica),
             _ => Err(behind()),

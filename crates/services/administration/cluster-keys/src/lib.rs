@@ -1,8 +1,13 @@
-//! The key service: join tokens and the rotation of the cluster key.
+//! Join tokens, the sites that join with them, and the rotation of the cluster key.
 //!
 //! The node provides its key files and its connections to the other members as a [`KeyHost`].
 
+mod invitation;
+mod progress;
+mod rename;
 mod rotation;
+mod site_sections;
+mod sites;
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +17,9 @@ use proto_api::v1::Refusal;
 use requests::{errors, validate};
 use service_kit::{HOUR_MS, Registry, ServiceContext};
 
+pub use invitation::Invitation;
 pub use rotation::active_key;
+pub use sites::check_not_revoked;
 
 service_kit::include_messages!("antiphon.keys");
 
@@ -28,15 +35,27 @@ pub struct Member {
     pub id: u64,
     /// The node's name.
     pub name: String,
+    /// The ID of its site.
+    pub site: String,
+    /// The `host:port` that it advertises to the other nodes.
+    pub peer_address: String,
     /// True if the node is being removed.
     pub is_leaving: bool,
+    /// True if the node is at the second of two sites, which a rotation does not wait for.
+    pub is_standby: bool,
 }
 
 /// The node's keys, and its connections to the other members.
 #[async_trait::async_trait]
 pub trait KeyHost: Send + Sync + 'static {
-    /// Creates a join token for `site`.
-    fn join_token(&self, site: &str, expires_wall_ms: u64) -> String;
+    /// Returns an unused ID for a join token.
+    fn new_token_id(&self) -> u64;
+
+    /// Creates the join token for `site` that has this ID.
+    fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String;
+
+    /// Returns how many files lack a copy, or `None` while they are being counted.
+    async fn files_to_copy(&self) -> Option<u64>;
 
     /// Returns the cluster's members, including this node.
     fn members(&self) -> Vec<Member>;
@@ -69,12 +88,17 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn
 service_kit::declare_handlers!(|service: &KeyService, request, call| {
     v1::CreateJoinTokenRequest => {
         let expires_wall_ms = token_expiry(request, service.context.now_ms())?;
+        let id = service.host.new_token_id();
         Ok(v1::CreateJoinTokenResponse {
-            token: service.host.join_token(&request.site, expires_wall_ms),
+            token: service.host.join_token(&request.site, expires_wall_ms, id),
             expires_wall_ms,
         })
     },
     v1::RotateKeyRequest => service.rotate(request, call).await,
+    v1::AddSiteRequest => service.add_site(request, call).await,
+    v1::ListNewSitesRequest => service.list_new_sites().await,
+    v1::CancelSiteRequest => service.cancel_site(request, call).await,
+    v1::RenameSiteRequest => rename::rename_site(&service.context, request).await,
 });
 
 /// Validates a request for a join token, and returns when the token expires, in Unix milliseconds.

@@ -84,7 +84,10 @@ impl KeyService {
         let stored = join_all(sends).await;
         let pending = members.iter().zip(stored).filter(|(_, is_stored)| !is_stored);
         let pending_nodes: Vec<String> = pending.map(|(member, _)| member.name.clone()).collect();
-        if pending_nodes.len() * 2 >= members.len() {
+        let mut counted = Vec::from_iter(members.iter().filter(|member| !member.is_standby));
+        let total = counted.len();
+        counted.retain(|member| pending_nodes.contains(&member.name));
+        if counted.len() * 2 >= total {
             let message = format!(
                 "a majority of the nodes must store the new key, but these did not: {}",
                 pending_nodes.join(", ")

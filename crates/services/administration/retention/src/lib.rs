@@ -18,7 +18,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::CONTROL_GROUP;
 use service_kit::{DataClass, Registry, Retention, ServiceContext, Store, Stored, check_revision};
 
-pub use model::is_purging;
+pub use model::{is_purging, lacks_space_to_purge};
 pub use node::NodeStorage;
 pub use schedule::METRICS;
 pub use space::PurgeSpace;

@@ -22,6 +22,9 @@ pub(crate) struct Report {
     /// The purge that its replicas have completed, or 0 while they are being purged.
     #[prost(uint64, tag = "15")]
     pub(crate) replicas_completed: u64,
+    /// True if its last attempt failed, and its disk has no room for the copies that a purge makes.
+    #[prost(bool, tag = "16")]
+    pub(crate) lacks_space: bool,
 }
 
 /// Marks the start of a purge in a group's log. Writing it purges the responses in the receipts.
@@ -76,6 +79,13 @@ pub fn is_purging(control: &Snapshot, node: &str) -> bool {
     let report = control.get::<Report>(node).ok().flatten();
     let completed = report.map_or(0, |report| report.value.replicas_completed);
     completed.max(purges.value.completed) < purges.value.started
+}
+
+/// Returns true if a node has reported that it cannot purge until it has more disk space.
+pub fn lacks_space_to_purge(control: &Snapshot, node: &str) -> bool {
+    control
+        .get::<Report>(node)
+        .is_ok_and(|found| found.is_some_and(|found| found.value.lacks_space))
 }
 
 fn deadline_ms(retention: &Retention) -> u64 {

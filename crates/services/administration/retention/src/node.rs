@@ -267,7 +267,8 @@ impl Service {
         let mut writes = Transaction::default();
         writes.require_unchanged(&turn).delete::<Turn>(&turn.value.id());
         // If this fails, the turn ends with this node's next attempt or with its report.
-        drop(self.context.store.commit(CONTROL_GROUP, writes).await);
+        self.context
+            .tolerate("end a purge's turn", self.context.store.commit(CONTROL_GROUP, writes).await);
         Ok(rewritten?)
     }
 
@@ -310,10 +311,13 @@ impl Service {
                 cells: run.cells.clone(),
                 waiting_for: String::new(),
                 replicas_completed,
+                lacks_space: false,
             },
             Err(blocker) => {
                 let waiting_for = truncate(&blocker.describe(), REASON_BYTES_MAX).to_owned();
-                Report { node, waiting_for, replicas_completed, ..before.clone() }
+                let space = self.storage.space().await;
+                let lacks_space = space.is_ok_and(|space| space.shortage().is_some());
+                Report { node, waiting_for, replicas_completed, lacks_space, ..before.clone() }
             }
         };
         if report == before {

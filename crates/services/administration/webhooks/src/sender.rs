@@ -130,6 +130,7 @@ impl Sender for HttpSender {
             .get(RETRY_AFTER)
             .and_then(|value| parse_retry_after(value.to_str().ok()?, now_s))
             .unwrap_or_default();
+        // tidy: allow(dropped-error) only the status counts, and this frees the connection
         drop(outbound::http::read_body(response, RESPONSE_BYTES_MAX).await);
         Outcome::Responded { status, retry_after }
     }

@@ -11,6 +11,11 @@ pub enum Event {
     Report(DeliveryReport),
     /// Authentic data that a person must look at before it can become a message.
     Suspended(Suspended),
+    /// A mail that changes nothing, such as a warning that a delivery is delayed. It is only logged.
+    Ignored {
+        /// Its Message-ID. May be empty.
+        provider_id: String,
+    },
 }
 
 /// A message from a customer.

@@ -66,6 +66,7 @@ async fn poll(adapter: &Arc<dyn Adapter>, cursor: &mut String) -> Vec<String> {
         Event::Message(message) => message.text,
         Event::Suspended(suspended) => format!("{}: {}", suspended.sender, suspended.reason),
         Event::Report(report) => report.provider_id,
+        Event::Ignored { provider_id } => provider_id,
     };
     polled.events.into_iter().map(describe).collect()
 }

@@ -272,6 +272,7 @@ async fn publish_later(store: Arc<dyn TokenStore>, tokens: Tokens) {
             return;
         }
     }
+    tracing::warn!("failed to store a mailbox's renewed tokens; it may need a new sign-in");
 }
 
 pub(crate) fn failure(problem: &str) -> ProviderError {

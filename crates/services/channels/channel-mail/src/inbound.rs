@@ -80,6 +80,11 @@ pub fn release_mail(raw: &Bytes, own_address: &str) -> Option<InboundMessage> {
     message(&Bytes::new(), &mail, content, own_address)
 }
 
+/// Returns a mail's Message-ID without angle brackets, or an empty string. It reads only the headers.
+pub fn message_id_of(raw: &[u8]) -> String {
+    Part::parse_headers(raw).headers.message_id().unwrap_or_default().to_owned()
+}
+
 /// Describes a mail that cannot be read as a whole, from its headers.
 pub(crate) fn suspend_unparsed(raw: &Bytes, own_address: &str, reason: &str) -> Suspended {
     suspended(raw, &Part::parse_headers(raw), own_address, reason)

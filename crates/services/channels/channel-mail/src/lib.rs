@@ -62,7 +62,7 @@ pub use archived::{ArchivedMail, read_archived_mail};
 pub use client::{Contents, MailClient, TestArrival};
 pub use compose::{Composed, Origin, compose_mail};
 pub use consent::{Consent, Granted, Hosting};
-pub use inbound::{STAFF_TOKEN, read_mail, release_mail};
+pub use inbound::{STAFF_TOKEN, message_id_of, read_mail, release_mail};
 pub use mailbox::DOWNLOAD_BYTES_MAX;
 pub use searchable::{SearchableMail, searchable};
 pub use settings::SPEC;

@@ -173,11 +173,11 @@ impl Mailbox {
                     let reference = format!("{}/{uid}/{}", cursor.validity, fingerprint(&raw));
                     let mut event = parse(&account.env, &account.identity, raw, size_bytes).await;
                     match &mut event {
-                        Some(Event::Message(message)) => message.files_reference = reference,
-                        Some(Event::Suspended(suspended)) => suspended.reference = reference,
+                        Event::Message(message) => message.files_reference = reference,
+                        Event::Suspended(suspended) => suspended.reference = reference,
                         _ => {}
                     }
-                    events.extend(event);
+                    events.push(event);
                 }
                 // The next poll starts with this mail, unless it has been deleted.
                 None if index > 0 => break,
@@ -365,34 +365,30 @@ async fn download(
 }
 
 /// Converts a mail into an event. If it is too large, `raw` may be only its start.
-pub(crate) async fn parse(
-    env: &Env,
-    identity: &Identity,
-    raw: Bytes,
-    size_bytes: usize,
-) -> Option<Event> {
+pub(crate) async fn parse(env: &Env, identity: &Identity, raw: Bytes, size_bytes: usize) -> Event {
     let address = identity.origin.address.clone();
     let bytes_max = identity.mail_bytes_max;
     let job = move || {
         let read = || {
             if size_bytes <= bytes_max {
-                return read_mail(&raw, &address);
+                let ignored = || Event::Ignored { provider_id: crate::message_id_of(&raw) };
+                return read_mail(&raw, &address).unwrap_or_else(ignored);
             }
             let start = raw.slice(..raw.len().min(START_BYTES));
-            Some(Event::Suspended(Suspended {
+            Event::Suspended(Suspended {
                 cause: SuspensionCause::TooLarge,
                 size_bytes: size_bytes as u64,
                 ..suspend_unparsed(&start, &address, &too_large(bytes_max))
-            }))
+            })
         };
         // Otherwise a bug in a parser would block the mailbox at this mail.
         catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| {
-            Some(Event::Suspended(Suspended {
+            Event::Suspended(Suspended {
                 reason: "the mail cannot be parsed".to_owned(),
                 raw: raw.clone(),
                 size_bytes: size_bytes as u64,
                 ..Suspended::default()
-            }))
+            })
         })
     };
     env.compute.run(job).await

@@ -162,7 +162,7 @@ impl Account {
             secret: given("smtp_password").map_or_else(|| secret.clone(), Secret::Password),
         });
         let policy = AddressPolicy::of(options.allows_private_host());
-        let network = Arc::new(Guard::new(env.network.clone(), policy));
+        let network = Arc::new(Guard::new(env, policy));
         Ok(Self {
             env: Env { network, ..env.clone() },
             identity,

@@ -116,7 +116,7 @@ pub async fn suggest_servers(
         return Some(known);
     }
     let policy = AddressPolicy::of(allows_private_host);
-    let guard = Guard::new(env.network.clone(), policy);
+    let guard = Guard::new(env, policy);
     let [imap, smtp, mail] = ["imap", "smtp", "mail"].map(|name| format!("{name}.{domain}"));
     let incoming = [server(&imap, 993), server(&mail, 993), server(&imap, 143), server(&mail, 143)];
     let outgoing = [server(&smtp, 587), server(&smtp, 465), server(&mail, 587), server(&mail, 465)];

@@ -86,7 +86,7 @@ impl Wire {
 
     /// Waits until a read would make progress. Unlike a read, this can be canceled.
     pub async fn readable(&mut self) {
-        // The read that follows reports a failure.
+        // tidy: allow(dropped-error) the read that follows reports a failure
         let _ = self.stream.fill_buf().await;
     }
 

@@ -205,6 +205,7 @@ pub(crate) fn details(event: &Event) -> String {
 pub(crate) fn summary(events: &[Event]) -> Vec<String> {
     let describe = |event: &Event| match event {
         Event::Message(message) => format!("{}: {}", message.sender, message.text),
+        Event::Ignored { provider_id } => format!("{provider_id} ignored"),
         Event::Report(report) => format!("{} {:?}", report.provider_id, report.status),
         Event::Suspended(suspended) => format!("suspended: {}", suspended.reason),
     };

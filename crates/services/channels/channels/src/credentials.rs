@@ -7,6 +7,7 @@
 //! kept, because they can be a request, and only after the credential is revoked.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use channel_adapter::{
@@ -22,6 +23,7 @@ use crate::service::Service;
 use crate::stored::Outgoing;
 use crate::suspended::to_cause;
 use crate::tokens::REFERENCE_SEPARATOR;
+use crate::trail::Fate;
 use crate::v1::SuspensionCause;
 
 impl Outgoing {
@@ -115,7 +117,8 @@ fn keep_own_words(context: &ServiceContext, mut message: InboundMessage) -> Inbo
 }
 
 impl Service {
-    /// Revokes the credentials that an event brings back. Returns what is still to be stored of it.
+    /// Revokes the credentials that an event brings back. Continues with what is still to be stored
+    /// of it, unless that settles its fate.
     ///
     /// # Errors
     /// Fails if a revocation does not commit. The provider then delivers the event again.
@@ -123,15 +126,16 @@ impl Service {
         &self,
         account: &str,
         event: Event,
-    ) -> Result<Option<Event>, Refusal> {
+    ) -> Result<ControlFlow<Fate, Event>, Refusal> {
         match event {
             Event::Message(message) => {
-                Ok(self.clear_message(account, message).await?.map(Event::Message))
+                Ok(self.clear_message(account, message).await?.map_continue(Event::Message))
             }
             Event::Suspended(data) => {
-                Ok(self.clear_suspended(account, data).await?.map(Event::Suspended))
+                Ok(self.clear_suspended(account, data).await?.map_continue(Event::Suspended))
             }
-            Event::Report(report) => Ok(Some(Event::Report(self.clear_report(report).await?))),
+            Event::Report(report) => Ok(Continue(Event::Report(self.clear_report(report).await?))),
+            Event::Ignored { .. } => Ok(Continue(event)),
         }
     }
 
@@ -167,18 +171,17 @@ impl Service {
         &self,
         account: &str,
         message: InboundMessage,
-    ) -> Result<Option<InboundMessage>, Refusal> {
+    ) -> Result<ControlFlow<Fate, InboundMessage>, Refusal> {
         let Some(mail) = &message.mail else {
-            return Ok(Some(message));
+            return Ok(Continue(message));
         };
         let raw = mail.original.clone();
         let parent_token = message.reply_tokens.first().cloned();
         match self.revoke_returned(raw.clone(), parent_token, message.is_automatic).await? {
-            StorableMail::Everything => Ok(Some(message)),
-            StorableMail::OwnWords => Ok(Some(self.own_words(message).await)),
+            StorableMail::Everything => Ok(Continue(message)),
+            StorableMail::OwnWords => Ok(Continue(self.own_words(message).await)),
             StorableMail::Nothing(cause) => {
-                self.suspend_without_content(account, &message.sender, &raw, cause).await?;
-                Ok(None)
+                self.suspend_without_content(account, &message.sender, &raw, cause).await.map(Break)
             }
         }
     }
@@ -187,20 +190,20 @@ impl Service {
         &self,
         account: &str,
         data: Suspended,
-    ) -> Result<Option<Suspended>, Refusal> {
+    ) -> Result<ControlFlow<Fate, Suspended>, Refusal> {
         let is_automatic = data.cause == channel_adapter::SuspensionCause::Automatic;
-        match self.revoke_returned(data.raw.clone(), None, is_automatic).await? {
-            StorableMail::Everything => return Ok(Some(data)),
+        let fate = match self.revoke_returned(data.raw.clone(), None, is_automatic).await? {
+            StorableMail::Everything => return Ok(Continue(data)),
             StorableMail::OwnWords => Box::pin(self.suspend_own_words(account, &data)).await?,
             StorableMail::Nothing(cause) => {
                 self.suspend_without_content(account, &data.sender, &data.raw, cause).await?
             }
-        }
-        Ok(None)
+        };
+        Ok(Break(fate))
     }
 
     /// Suspends a customer's doubtful answer, so that staff can still release it.
-    async fn suspend_own_words(&self, account: &str, data: &Suspended) -> Result<(), Refusal> {
+    async fn suspend_own_words(&self, account: &str, data: &Suspended) -> Result<Fate, Refusal> {
         let cause = to_cause(data.cause);
         let Some(message) = self.read_suspended(account, data.raw.clone(), cause).await? else {
             let cause = SuspensionCause::Credential;
@@ -214,7 +217,7 @@ impl Service {
             identified => identified?,
         };
         if self.was_screened_out(&incoming).await {
-            return Ok(());
+            return Ok(Fate::Duplicate);
         }
         if (data.raw.len() as u64) < data.size_bytes {
             incoming.remarks.push("The rest of this mail is only in the mailbox.".to_owned());

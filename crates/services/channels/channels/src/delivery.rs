@@ -72,10 +72,9 @@ fn require_open(thread: &Thread) -> Result<(), Refusal> {
 }
 
 impl Service {
-    /// Returns the link for a resume token, or an empty string if no node has a public URL.
+    /// Returns the link for a resume token.
     pub(crate) fn resume_url(&self, resume: &Resume) -> String {
-        let url = |origin| format!("{origin}/resume#{}", resume.sign(&self.context));
-        self.site_urls().first().map(url).unwrap_or_default()
+        format!("{}/resume#{}", self.context.public_url(), resume.sign(&self.context))
     }
 
     /// Returns the routes that may receive a link to a ticket's open conversation: those of the
@@ -299,7 +298,9 @@ async fn move_conversation(
         service.context.store.write(call, thread.cell, &request.request_id, rule).await?;
     // The caller's next reply must take the new route. After a failure, the outbox repeats this.
     if let Ok(routing) = service.routing(&thread).await {
-        service.report_changes(&routing).await.ok();
+        service
+            .context
+            .tolerate("report a ticket's new route", service.report_changes(&routing).await);
     }
     Ok(response)
 }

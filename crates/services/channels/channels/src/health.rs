@@ -327,7 +327,10 @@ impl Service {
         loop {
             if let Some(writes) = self.health_change(account) {
                 // The next round repeats a write that failed.
-                self.commit(CONTROL_GROUP, writes).await.ok();
+                self.context.tolerate(
+                    "record a channel's health",
+                    self.commit(CONTROL_GROUP, writes).await,
+                );
             }
             sleep(TICK).await;
         }

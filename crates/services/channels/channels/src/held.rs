@@ -28,6 +28,7 @@ use crate::model::{hash, identity_id};
 use crate::rules::{RETRY, millis};
 use crate::service::{LEADER_WAIT, Service};
 use crate::stored::{Download, FileReference, Held, HeldChunk, Incoming};
+use crate::trail::{Fate, InboundLine};
 
 const CHUNK_BYTES: usize = 192 * 1024;
 const _: () = assert!(CHUNK_BYTES < records::limits::RECORD_BYTES_MAX as usize);
@@ -282,7 +283,7 @@ impl Service {
     /// A failed download is counted in `held`.
     async fn store_held(&self, cell: u32, held: &mut Held) -> Result<(), Refusal> {
         let mut incoming = held.message.clone().unwrap_or_default();
-        match Box::pin(self.deliver_held(cell, held, &mut incoming)).await {
+        let fate = match Box::pin(self.deliver_held(cell, held, &mut incoming)).await {
             Err(refused)
                 if refused.reason() == ErrorReason::AccountNotFound
                     && !MESSAGE_RETRY.is_exhausted(held.attempts) =>
@@ -293,7 +294,11 @@ impl Service {
                 self.suspend_incoming(&incoming, &refused.message).await
             }
             result => result,
+        }?;
+        if held.file.is_none() {
+            InboundLine::resuming(&held.account, &held.message_id, Some(&incoming)).log(&Ok(fate));
         }
+        Ok(())
     }
 
     async fn deliver_held(
@@ -301,9 +306,9 @@ impl Service {
         cell: u32,
         held: &mut Held,
         incoming: &mut Incoming,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         if self.is_seen(incoming).await? {
-            return Ok(());
+            return Ok(Fate::Duplicate);
         }
         let thread = self.place(incoming).await?;
         if let Some(file) = held.file.clone() {
@@ -405,6 +410,7 @@ impl Timer for HeldTimer {
         let Err(refused) = service.store_through(cell, &mut held).await else {
             return Ok(());
         };
+        service.context.log_failure("store a held message or file", &refused);
         let (pause, retry) = match held.file {
             Some(_) => (FILE_PAUSE, FILE_RETRY),
             None => (MESSAGE_PAUSE, MESSAGE_RETRY),

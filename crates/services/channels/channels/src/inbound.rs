@@ -8,6 +8,7 @@
 //! deduplicates it.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use channel_adapter::{Event, InboundMessage};
@@ -30,6 +31,7 @@ use crate::stored::{DedupMarker, Incoming, LastInbound, OutboxTask, RelationKind
 use crate::suspended_room::no_room;
 use crate::threads::mail_threads;
 use crate::tokens::answers_staff_mail;
+use crate::trail::{Fate, InboundLine};
 
 /// The lanes of one poll or webhook whose events are stored concurrently.
 const LANES_IN_FLIGHT: usize = 32;
@@ -62,7 +64,7 @@ fn into_lanes(events: Vec<Event>, form_senders: &[String]) -> Vec<Vec<Event>> {
     for event in events {
         let keys = match &event {
             Event::Message(message) => lane_keys(message, form_senders),
-            Event::Report(_) | Event::Suspended(_) => Vec::new(),
+            Event::Report(_) | Event::Suspended(_) | Event::Ignored { .. } => Vec::new(),
         };
         let known = keys.iter().find_map(|key| lane_of.get(key).copied());
         let lane = known.unwrap_or(lanes.len());
@@ -111,25 +113,36 @@ impl Service {
     /// Stores events in order. One that can be neither stored nor held stops the later ones.
     async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
         for event in events {
-            let accepting = Box::pin(self.accept_event(account, event));
-            let cell = self.account_cell(account).unwrap_or(CONTROL_GROUP);
-            let stored = match self.context.store.as_leader("inbound", cell, accepting).await {
-                Err(refused) if refused == no_room() && self.is_mailbox(account) => {
-                    Box::pin(self.leave_in_mailbox(account)).await
-                }
-                stored => stored,
+            let line = InboundLine::of_event(account, &event);
+            let mut span = self.context.start_trace("receive message");
+            let storing = async {
+                let stored = self.store_event(account, event).await;
+                line.log(&stored);
+                stored
             };
-            if stored.is_err() {
-                self.metrics.count_inbound(account, "deferred");
-                return stored;
-            }
+            let stored = span.run(storing).await;
+            line.describe(&mut span, &stored);
+            span.end(&stored);
+            stored.inspect_err(|_| self.metrics.count_inbound(account, "deferred"))?;
         }
         Ok(())
     }
 
-    async fn accept_event(&self, account: &str, event: Event) -> Result<(), Refusal> {
-        let Some(event) = Box::pin(self.without_credentials(account, event)).await? else {
-            return Ok(());
+    async fn store_event(&self, account: &str, event: Event) -> Result<Fate, Refusal> {
+        let accepting = Box::pin(self.accept_event(account, event));
+        let cell = self.account_cell(account).unwrap_or(CONTROL_GROUP);
+        match self.context.store.as_leader("inbound", cell, accepting).await {
+            Err(refused) if refused == no_room() && self.is_mailbox(account) => {
+                Box::pin(self.leave_in_mailbox(account)).await
+            }
+            stored => stored,
+        }
+    }
+
+    async fn accept_event(&self, account: &str, event: Event) -> Result<Fate, Refusal> {
+        let event = match Box::pin(self.without_credentials(account, event)).await? {
+            ControlFlow::Continue(event) => event,
+            ControlFlow::Break(fate) => return Ok(fate),
         };
         match event {
             Event::Message(message) if self.is_own_mail(&message) => {
@@ -139,7 +152,11 @@ impl Service {
                 Box::pin(self.suspend_staff_answer(account, &message)).await
             }
             Event::Message(message) => self.accept(account, &message, Screening::Required).await,
-            Event::Report(report) => self.store_report(account, &report).await,
+            Event::Report(report) => {
+                self.store_report(account, &report).await?;
+                Ok(Fate::of_report(&report.status))
+            }
+            Event::Ignored { .. } => Ok(Fate::Ignored),
             Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
         }
     }
@@ -150,7 +167,7 @@ impl Service {
         account: &str,
         message: &InboundMessage,
         screening: Screening,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let original = message.mail.as_ref().map(|mail| mail.original.clone()).unwrap_or_default();
         let message = &self.masked(message).await;
         match Box::pin(self.identify(account, message)).await {
@@ -170,7 +187,7 @@ impl Service {
         message: &InboundMessage,
         original: Bytes,
         screening: Screening,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let account = incoming.account.clone();
         let (is_seen, ahead) = futures::join!(self.is_seen(&incoming), self.first_held(&incoming));
         if is_seen?
@@ -178,7 +195,7 @@ impl Service {
             || (screening == Screening::Required && self.was_screened_out(&incoming).await)
         {
             self.metrics.count_inbound(&account, "duplicate");
-            return Ok(());
+            return Ok(Fate::Duplicate);
         }
         if incoming.mail.is_none() {
             self.record_consent(&incoming, message.consent).await?;
@@ -199,14 +216,14 @@ impl Service {
         let reason = match (ahead, placed) {
             (None, Ok(thread)) => {
                 match self.store_and_deliver(&mut incoming, message, thread.as_ref()).await? {
-                    None => {
+                    Ok(fate) => {
                         self.metrics.count_inbound(&account, "accepted");
-                        return Ok(());
+                        return Ok(fate);
                     }
-                    Some(refused) if is_undeliverable(&refused) => {
+                    Err(refused) if is_undeliverable(&refused) => {
                         return self.suspend_incoming(&incoming, &refused.message).await;
                     }
-                    Some(refused) => refused.message,
+                    Err(refused) => refused.message,
                 }
             }
             (Some(earlier), _) => {
@@ -223,10 +240,10 @@ impl Service {
         };
         self.hold_message(&incoming, &reason).await?;
         self.metrics.count_inbound(&account, "held");
-        Ok(())
+        Ok(Fate::Held { id: incoming.id })
     }
 
-    /// Stores a message's files, and delivers it. Returns the refusal of the delivery, if any.
+    /// Stores a message's files, and delivers it. Returns the result of the delivery.
     ///
     /// # Errors
     /// Fails if a file can be neither stored nor held.
@@ -235,24 +252,25 @@ impl Service {
         incoming: &mut Incoming,
         message: &InboundMessage,
         thread: Option<&Thread>,
-    ) -> Result<Option<Refusal>, Refusal> {
+    ) -> Result<Result<Fate, Refusal>, Refusal> {
         let small =
             if incoming.is_automatic { None } else { self.name_small_bodies(incoming, message) };
         let Some(bodies) = small else {
             self.store_files(incoming, message).await?;
-            return Ok(self.deliver(incoming, thread, &[]).await.err());
+            return Ok(self.deliver(incoming, thread, &[]).await);
         };
         self.store_attachments(incoming, message).await?;
-        let Err(refused) = self.deliver(incoming, thread, &bodies).await else {
-            return Ok(None);
+        let refused = match self.deliver(incoming, thread, &bodies).await {
+            Ok(fate) => return Ok(Ok(fate)),
+            Err(refused) => refused,
         };
         // The bodies of a mail that waits must not take the record store's room.
         self.store_bodies(incoming, message).await?;
         if refused.reason() == ErrorReason::Conflict {
             // Another mail of the same sender has the same body.
-            return Ok(self.deliver(incoming, thread, &[]).await.err());
+            return Ok(self.deliver(incoming, thread, &[]).await);
         }
-        Ok(Some(refused))
+        Ok(Err(refused))
     }
 
     /// Returns true if a message has been delivered before.
@@ -281,36 +299,38 @@ impl Service {
         incoming: &Incoming,
         thread: Option<&Thread>,
         bodies: &[SmallFile],
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         // An automatic mail without a ticket is suspended, so it must not displace another copy.
         let is_deliverable = thread.is_some() || !incoming.is_automatic;
         if is_deliverable && !Box::pin(self.claim_mail(incoming)).await? {
-            return self.mark_seen(incoming).await;
+            return self.mark_seen(incoming).await.map(|()| Fate::Duplicate);
         }
         let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
         let contact_ms = self.last_contact_ms(incoming, thread).await;
         let arrival = Arrival { incoming, thread, bodies, envelope, contact_ms };
         let asks_nothing = incoming.is_automatic
             || matches!(incoming.relation(), RelationKind::Deletion | RelationKind::Reaction);
-        let mut cell = None;
+        let mut sent = None;
         if let Some(open) = thread.filter(|thread| thread.is_conversation_open)
             && !asks_nothing
         {
-            cell = Box::pin(self.send_into(&arrival, &open.conversation_id)).await?;
+            let cell = Box::pin(self.send_into(&arrival, &open.conversation_id)).await?;
+            sent = cell.map(|cell| (cell, Some(open.conversation_id.clone())));
         }
-        let cell = match (cell, thread) {
-            (Some(cell), _) => cell,
+        let (cell, conversation) = match (sent, thread) {
+            (Some(sent), _) => sent,
             (None, Some(thread)) if asks_nothing => {
                 let tickets = self.context.links.tickets.get()?;
                 tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
-                return self.mark_seen(incoming).await;
+                self.mark_seen(incoming).await?;
+                return Ok(Fate::Noted { ticket: thread.ticket_id.clone() });
             }
             (None, None) if incoming.is_automatic => {
                 return if incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
                     Err(not_allowed("the mail is automatic, and belongs to no ticket"))
                 } else {
                     // A messenger's notice, such as of a new follower, was written by no one.
-                    self.mark_seen(incoming).await
+                    self.mark_seen(incoming).await.map(|()| Fate::Ignored)
                 };
             }
             (None, _) => Box::pin(self.open_with(&arrival)).await?,
@@ -319,13 +339,12 @@ impl Service {
             let mut writes = Transaction::default();
             self.record_sender_activity(&mut writes, &arrival, Some(thread));
             // The message is safe. Without this, held replies still leave at their next check.
-            self.commit(thread.cell, writes).await.ok();
+            self.context.tolerate("wake held replies", self.commit(thread.cell, writes).await);
         }
-        if cell == self.cell_of(&incoming.identity())? {
-            Ok(())
-        } else {
-            self.mark_seen(incoming).await
+        if cell != self.cell_of(&incoming.identity())? {
+            self.mark_seen(incoming).await?;
         }
+        Ok(Fate::Accepted { conversation, ticket: thread.map(|thread| thread.ticket_id.clone()) })
     }
 
     /// Sends a message into a conversation. Returns its cell, or `None` if it has ended.
@@ -348,7 +367,7 @@ impl Service {
             for_spool = Some(self.open_request(incoming));
         }
         match self.submit(&request, for_spool.as_ref(), incoming, cell, records).await {
-            Ok(()) => Ok(Some(cell)),
+            Ok(_) => Ok(Some(cell)),
             Err(refused) if is_conversation_over(&refused) => Ok(None),
             Err(refused) => Err(refused),
         }
@@ -372,8 +391,8 @@ impl Service {
         }
     }
 
-    /// Opens a conversation in the message's thread, and returns its cell.
-    async fn open_with(&self, arrival: &Arrival<'_>) -> Result<u32, Refusal> {
+    /// Opens a conversation in the message's thread. Returns its cell, and its ID if that is known.
+    async fn open_with(&self, arrival: &Arrival<'_>) -> Result<(u32, Option<String>), Refusal> {
         let incoming = arrival.incoming;
         let cell = self.cell_of(&incoming.owner())?;
         let mut request = self.open_request(incoming);
@@ -397,7 +416,8 @@ impl Service {
             request.language.clear();
         }
         let records = self.records_of(arrival, cell, Headroom::Traffic).await?;
-        self.submit(&request, None, incoming, cell, records).await.map(|()| cell)
+        let opened = self.submit(&request, None, incoming, cell, records).await?;
+        Ok((cell, opened.map(|opened| opened.conversation_id)))
     }
 
     /// Returns true if a messenger has authenticated the sender as the customer.
@@ -415,7 +435,8 @@ impl Service {
         !self.is_proven(incoming) && (has_no_adapter || self.authenticates_senders(&account))
     }
 
-    /// Calls the engine with a message and its records. Some refusals mean that the message is safe.
+    /// Calls the engine with a message and its records. Some refusals mean that the message is safe,
+    /// and there is then no response.
     async fn submit<R: Rpc>(
         &self,
         request: &R,
@@ -423,10 +444,10 @@ impl Service {
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
-    ) -> Result<(), Refusal> {
-        let Err(refused) = self.call_engine(request, for_spool, incoming, cell, records).await
-        else {
-            return Ok(());
+    ) -> Result<Option<R::Response>, Refusal> {
+        let refused = match self.call_engine(request, for_spool, incoming, cell, records).await {
+            Ok(response) => return Ok(response),
+            Err(refused) => refused,
         };
         let is_stored = match refused.reason() {
             // A redelivery differs from the first one if a file could be downloaded only once.
@@ -436,7 +457,7 @@ impl Service {
             }
             _ => false,
         };
-        if is_stored { Ok(()) } else { Err(refused) }
+        if is_stored { Ok(None) } else { Err(refused) }
     }
 
     /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
@@ -449,12 +470,13 @@ impl Service {
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<R::Response>, Refusal> {
         let api = &self.context.api;
         let store = &self.context.store;
         let attached = store.attachment(cell, records.clone());
-        let Err(refused) = api.call_as_system_with_writes(request, attached).await else {
-            return Ok(());
+        let refused = match api.call_as_system_with_writes(request, attached).await {
+            Ok(response) => return Ok(Some(response)),
+            Err(refused) => refused,
         };
         if !is_leader_unavailable(&refused)
             || self.is_unverified_access(incoming)
@@ -467,7 +489,7 @@ impl Service {
             None => api.call_as_system(request).await.map(drop)?,
         }
         // The cell has a leader again. A conflict means that the first call has committed.
-        store.commit(cell, records).await.map(drop)
+        store.commit(cell, records).await.map(|_| None)
     }
 
     /// Returns the writes that commit with a message in `cell`.

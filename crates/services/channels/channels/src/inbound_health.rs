@@ -149,7 +149,8 @@ impl Service {
                 writes.put(&backlog).use_reserve();
             }
             // The next round repeats a write that failed.
-            self.commit(CONTROL_GROUP, writes).await.ok();
+            self.context
+                .tolerate("record a channel's backlog", self.commit(CONTROL_GROUP, writes).await);
         }
     }
 }

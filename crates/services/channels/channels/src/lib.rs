@@ -10,6 +10,7 @@
 //! | `rules`, `breaker`, `compose`, `tokens` | The decisions, without I/O. |
 //! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
 //! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
+//! | `trail` | The log line of each inbound and outbound message. |
 //! | `senders`, `threads` | The customer and the ticket of an inbound message. |
 //! | `mail_copies`, `mail_loops` | One mail to several mailboxes, and programs that answer our answers. |
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
@@ -93,6 +94,7 @@ mod threads;
 #[cfg(test)]
 mod tickets_test;
 mod tokens;
+mod trail;
 mod webhook;
 
 use std::sync::Arc;

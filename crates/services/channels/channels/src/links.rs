@@ -21,6 +21,7 @@ use crate::stored::{
     Purpose, Queued, Routing, SuspendedBody, Synonym, Usage,
 };
 use crate::tokens::revocation_id;
+use crate::trail::OutboundLine;
 use crate::v1::{Route, SuspendedMessage};
 
 /// The records that one transaction erases.
@@ -139,7 +140,9 @@ impl Channels for Service {
             allowance.check(purpose, 1, sent.wall_ms).map_err(from_restriction)?;
             let is_daily =
                 allowance.spend_daily(purpose, sent.wall_ms).map_err(from_restriction)?;
-            self.call_provider(&to.account, Action::Send(part), 0).await.map_err(from_provider)?;
+            let answer = self.call_provider(&to.account, Action::Send(part), 0).await;
+            OutboundLine { account: &to.account, queued: None }.log_answer(&answer);
+            answer.map_err(from_provider)?;
             self.metrics.count_outbound(&to.account, "sent");
             let mut writes = Transaction::default();
             if allowance.spend_quota(purpose, sent.wall_ms) || is_daily {

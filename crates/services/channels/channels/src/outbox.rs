@@ -294,7 +294,8 @@ impl Run<'_> {
                 if is_last && self.next.due_wall_ms == 0 {
                     sending.last_writes.clone_from(&self.ending);
                 }
-                let flow = Box::pin(self.handle(&mut sending)).await?;
+                let span = service.context.continue_trace_of(self.cell, &sending.message);
+                let flow = span.run(Box::pin(self.handle(&mut sending))).await?;
                 self.ending.take_if(|_| sending.has_ended_task);
                 if flow.is_break() {
                     return Ok(());

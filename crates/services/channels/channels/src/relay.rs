@@ -10,7 +10,7 @@ use channel_adapter::{OutboundFile, OutboundMail, OutboundMessage, ProviderError
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
-use service_kit::{Address, PeerHandler};
+use service_kit::{Address, PeerHandler, Span};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::breaker::PROBE_TIMEOUT_MAX;
@@ -22,6 +22,7 @@ use crate::service::{Connection, Service};
 use crate::stored::peer_request::Action;
 use crate::stored::peer_response::Outcome;
 use crate::stored::{Download, Outgoing, OutgoingMail, PeerRequest, PeerResponse, RefusedCopies};
+use crate::trail::failure_name;
 use crate::v1::ChannelHealth;
 
 pub(crate) const METHOD: &str = "channels.relay";
@@ -183,15 +184,21 @@ impl Service {
         })
     }
 
-    /// Runs an adapter's call with a deadline, and reports its failure to the breaker.
+    /// Runs an adapter's call with a deadline and a span, and reports its failure to the breaker.
     async fn observe<T>(
         &self,
+        name: &str,
         account: &str,
         limit: Duration,
         call: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, ProviderError> {
+        let mut span = Span::provider_call(name);
+        span.set("antiphon.account", account);
         let result = timeout(limit, call).await;
         let result = result.unwrap_or_else(|_| Err(unavailable("the provider did not respond")));
+        if let Err(error) = &result {
+            span.fail(failure_name(error));
+        }
         if matches!(result, Err(ProviderError::Unavailable(_))) {
             self.local(account).monitor.report_failure();
         }
@@ -282,7 +289,8 @@ impl Service {
         };
         let local = self.local(account);
         let send = connection.adapter.send(&message);
-        let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
+        let sent =
+            local.monitor.watch(self.observe("provider send", account, CALL_TIMEOUT, send)).await;
         // A spam filter can name the link to which it objects.
         sent.map(String::into_bytes).map_err(|error| match error {
             ProviderError::Refused(reason) => ProviderError::Refused(mask_text(&reason)),
@@ -298,7 +306,9 @@ impl Service {
         connection: &Connection,
         cursor: &str,
     ) -> Result<Vec<u8>, ProviderError> {
-        let polled = self.observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor)).await;
+        let polled = self
+            .observe("provider poll", account, POLL_TIMEOUT, connection.adapter.poll(cursor))
+            .await;
         // The provider answers, so no probe would notice that its messages do not arrive.
         if let Err(ProviderError::Refused(reason)) = &polled {
             self.note_inbound_result(
@@ -325,7 +335,7 @@ impl Service {
             usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX)
         };
         let download = connection.adapter.download(&file.reference, bytes_max);
-        let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
+        let bytes = self.observe("provider download", account, CALL_TIMEOUT, download).await?;
         let owner = Address { account: file.owner_account, customer: file.owner_customer };
         let stored = if file.is_mail {
             store.put_mail(&owner, &file.name, bytes).await

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a released message keeps its record until it is delivered, held or suspended again.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use crate::screening::Screening;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, Incoming, SuspendedBody};
+use crate::trail::{Fate, InboundLine};
 use crate::v1::{SuspendedMessage, SuspensionCause};
 
 /// The attempts, over about two minutes, after which a message is suspended again.
@@ -75,7 +77,7 @@ impl Service {
         }
     }
 
-    async fn deliver_data(&self, body: &SuspendedBody) -> Result<(), Refusal> {
+    async fn deliver_data(&self, body: &SuspendedBody) -> Result<Fate, Refusal> {
         let entry = body.entry();
         let data = self.suspended_data(body).await?;
         let bytes = data.len();
@@ -88,15 +90,18 @@ impl Service {
         }
         // Of a large mail, only the start was searched when it arrived.
         let searched = self.without_credentials(&entry.account, Event::Message(message));
-        let Some(Event::Message(message)) = Box::pin(searched).await? else {
-            return Ok(());
-        };
-        self.accept(&entry.account, &message, Screening::Waived).await
+        match Box::pin(searched).await? {
+            ControlFlow::Continue(Event::Message(message)) => {
+                self.accept(&entry.account, &message, Screening::Waived).await
+            }
+            ControlFlow::Continue(_) => Ok(Fate::Ignored),
+            ControlFlow::Break(fate) => Ok(fate),
+        }
     }
 
-    async fn deliver_incoming(&self, mut incoming: Incoming) -> Result<(), Refusal> {
+    async fn deliver_incoming(&self, mut incoming: Incoming) -> Result<Fate, Refusal> {
         if self.is_seen(&incoming).await? {
-            return Ok(());
+            return Ok(Fate::Duplicate);
         }
         if let Some(mail) = &mut incoming.mail {
             mail.is_bulk |= incoming.is_automatic;
@@ -136,17 +141,19 @@ impl Timer for ReleaseTimer {
             Some(incoming) => Box::pin(service.deliver_incoming(incoming)).await,
             None => Box::pin(service.deliver_data(&body)).await,
         };
+        let entry = body.entry();
+        InboundLine::resuming(&entry.account, &entry.id, body.message.as_ref()).log(&delivered);
         body.attempts += 1;
         let mut writes = Transaction::default();
         writes.require_unchanged(&due).use_reserve();
         match delivered {
-            Ok(()) => writes.delete::<SuspendedBody>(&body.id()),
+            Ok(_) => writes.delete::<SuspendedBody>(&body.id()),
             Err(refused)
                 if is_undeliverable(&refused) || RELEASE_RETRY.is_exhausted(body.attempts) =>
             {
                 let reason = format!("it could not be released: {}", refused.message);
                 let reason = truncate(&reason, REASON_BYTES_MAX).to_owned();
-                let mut entry = SuspendedMessage { reason, ..body.entry() };
+                let mut entry = SuspendedMessage { reason, ..entry };
                 if entry.cause() == SuspensionCause::Automatic {
                     // A person has decided that it is a request, so it must not expire.
                     entry.set_cause(SuspensionCause::Refused);

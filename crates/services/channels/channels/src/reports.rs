@@ -180,6 +180,9 @@ impl Timer for ReportTimer {
         };
         let retry =
             if results.iter().any(Result::is_err) { UNREACHABLE_RETRY } else { UNKNOWN_RETRY };
+        for refused in results.iter().filter_map(|result| result.as_ref().err()) {
+            service.context.log_failure("report a delivery", refused);
+        }
         report.attempts += 1;
         report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
         let mut writes = Transaction::default();

@@ -131,7 +131,7 @@ impl Service {
             }
         }
         for (cell, writes) in by_cell {
-            self.commit(cell, writes).await.ok();
+            self.context.tolerate("wake the outbox", self.commit(cell, writes).await);
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use crate::model::{hash, identity};
 use crate::service::{LEADER_WAIT, Service};
 use crate::settings::is_listed;
 use crate::stored::{DedupMarker, Incoming};
+use crate::trail::Fate;
 use crate::v1::SuspensionCause;
 
 /// Why a message is screened out, as a cause and as a text for staff.
@@ -143,7 +144,7 @@ impl Service {
         original: Bytes,
         cause: SuspensionCause,
         reason: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let mut writes = Transaction::default();
         writes.put(&DedupMarker { id: screened_id(&incoming), wall_ms: self.context.now_ms() });
         if original.is_empty() {

@@ -19,6 +19,7 @@ use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Outgoing, Purpose, Queued, Report, Sent, StaffMail, Template};
 use crate::tokens;
+use crate::trail::OutboundLine;
 use crate::v1::Route;
 
 /// How often a held message looks for a new fallback identity, if nothing wakes it.
@@ -133,6 +134,12 @@ impl<'a> Sending<'a> {
         self.service.commit(self.cell, writes).await.map(drop)
     }
 
+    /// Counts and logs a decision of the outbox.
+    fn note(&self, account: &str, outcome: &'static str) {
+        self.service.metrics.count_outbound(account, outcome);
+        OutboundLine { account, queued: Some(&self.message) }.log(outcome);
+    }
+
     fn report(&mut self, delivery: &Delivery) {
         if self.message.is_entry() {
             let report = Report {
@@ -164,8 +171,8 @@ impl<'a> Sending<'a> {
         }
         self.remove().await?;
         match delivery {
-            Delivery::Failed(_) => self.service.metrics.count_outbound(account, "failed"),
-            Delivery::Skipped(_) => self.service.metrics.count_outbound(account, "skipped"),
+            Delivery::Failed(_) => self.note(account, "failed"),
+            Delivery::Skipped(_) => self.note(account, "skipped"),
             _ => {}
         }
         Ok(())
@@ -190,7 +197,7 @@ impl<'a> Sending<'a> {
         }
         if is_shown && self.message.held_reason != wait.reason {
             if self.message.held_reason.is_empty() {
-                self.service.metrics.count_outbound(account, "held");
+                self.note(account, "held");
             }
             self.message.held_reason.clone_from(&wait.reason);
             self.report(&Delivery::Held(wait.reason.clone()));
@@ -348,7 +355,9 @@ impl<'a> Sending<'a> {
         // The outcome must commit even under another leader, or that one would send the part again.
         service.context.store.end_leader_reads().await.map_err(from_refusal)?;
         let sent = service.call_provider(&route.account, Action::Send(part), message.attempts);
-        let provider_id = sent.await?;
+        let answer = sent.await;
+        OutboundLine { account: &route.account, queued: Some(message) }.log_answer(&answer);
+        let provider_id = answer?;
         service.metrics.count_outbound(&route.account, "sent");
         Ok(String::from_utf8_lossy(&provider_id).into_owned())
     }

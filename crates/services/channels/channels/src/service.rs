@@ -231,19 +231,6 @@ impl Service {
         }
     }
 
-    /// Returns one public URL of each site, with this site's first.
-    pub(crate) fn site_urls(&self) -> Vec<String> {
-        let mut nodes = self.context.cluster.nodes();
-        nodes.retain(|node| !node.public_url.is_empty());
-        nodes.sort_by_key(|node| (node.site != self.context.site, node.site.clone()));
-        nodes.dedup_by(|one, other| one.site == other.site);
-        let mut urls = Vec::from_iter(
-            nodes.iter().map(|node| node.public_url.trim_end_matches('/').to_owned()),
-        );
-        urls.dedup();
-        urls
-    }
-
     /// Returns the cell for an identity's new records. [`Self::get_near`] finds the stored ones.
     pub(crate) fn cell_of(&self, identity: &Address) -> Result<u32, Refusal> {
         self.context.cluster.cell_for_customer(&identity.account, &identity.customer)

@@ -27,6 +27,7 @@ use crate::service::Service;
 use crate::settings::is_listed;
 use crate::stored::{DedupMarker, Incoming, SuspendedBody};
 use crate::suspended_room::no_room;
+use crate::trail::Fate;
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
 
 const RAW_BYTES_MAX: usize = 192 * 1024;
@@ -102,7 +103,7 @@ impl Service {
         &self,
         account: &str,
         data: Suspended,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let cause = to_cause(data.cause);
         let read = self.read_suspended(account, data.raw.clone(), cause).await?;
         let is_whole = data.size_bytes <= data.raw.len() as u64;
@@ -141,9 +142,9 @@ impl Service {
         &self,
         account: &str,
         message: &InboundMessage,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let Some(mail) = &message.mail else {
-            return Ok(());
+            return Ok(Fate::Ignored);
         };
         let cause = if mail.to.iter().any(|to| self.is_own_address(&to.address)) {
             SuspensionCause::Refused
@@ -160,7 +161,7 @@ impl Service {
         &self,
         account: &str,
         message: &InboundMessage,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let cause = if message.is_automatic {
             SuspensionCause::Automatic
         } else {
@@ -176,7 +177,7 @@ impl Service {
         message: &InboundMessage,
         cause: SuspensionCause,
         reason: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let raw = message.mail.as_ref().map(|mail| mail.original.clone()).unwrap_or_default();
         let data = Suspended {
             sender: message.sender.clone(),
@@ -196,7 +197,7 @@ impl Service {
         sender: &str,
         raw: &[u8],
         cause: SuspensionCause,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let start = String::from_utf8_lossy(&raw[..raw.len().min(RAW_BYTES_MAX)]);
         let key = hash(&[account, sender, &start]);
         let reason = "it may quote a personal link or code, so its content was not kept";
@@ -217,7 +218,7 @@ impl Service {
         account: &str,
         message: &InboundMessage,
         reason: String,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let original = message.mail.as_ref().map(|mail| mail.original.clone());
         let original = original.filter(|original| !original.is_empty());
         let raw = original.unwrap_or_else(|| Bytes::from(message.text.clone()));
@@ -259,7 +260,7 @@ impl Service {
         data: Suspended,
         cause: SuspensionCause,
         read: Option<&InboundMessage>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let start = data.raw.slice(..data.raw.len().min(RAW_BYTES_MAX));
         let content = String::from_utf8_lossy(&start).into_owned();
         let key = hash(&[account, &data.sender, &data.size_bytes.to_string(), &content]);
@@ -289,7 +290,7 @@ impl Service {
                     return Err(refused);
                 }
                 // The provider keeps the rest, or it can never be stored.
-                Err(_) => {}
+                Err(refused) => self.context.log_failure("keep a suspended mail whole", &refused),
             }
         }
         writes.create(&DedupMarker { id: key, wall_ms: entry.received_wall_ms });
@@ -309,7 +310,7 @@ impl Service {
         &self,
         incoming: &Incoming,
         reason: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let cause = if incoming.is_automatic {
             SuspensionCause::Automatic
         } else {
@@ -325,7 +326,7 @@ impl Service {
         incoming: &Incoming,
         cause: SuspensionCause,
         reason: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let mail = incoming.mail.as_ref();
         let original = mail.and_then(|mail| mail.original.as_ref());
         let entry = SuspendedMessage {
@@ -342,7 +343,7 @@ impl Service {
 
     /// Skips a mail that there is no room to suspend, so that later mail still arrives. One
     /// entry for each account, which may exceed the quota, tells staff to look in the mailbox.
-    pub(crate) async fn leave_in_mailbox(&self, account: &str) -> Result<(), Refusal> {
+    pub(crate) async fn leave_in_mailbox(&self, account: &str) -> Result<Fate, Refusal> {
         let cell = self.account_cell(account)?;
         let entry = SuspendedMessage {
             cause: SuspensionCause::Refused.into(),
@@ -358,7 +359,7 @@ impl Service {
             self.context.store.commit(cell, writes).await?;
         }
         self.metrics.count_inbound(account, "unlisted");
-        Ok(())
+        Ok(Fate::Unlisted)
     }
 
     /// Returns true if another of the account's cells has received the message of an entry.
@@ -389,14 +390,15 @@ impl Service {
         mut writes: Transaction,
         entry: SuspendedMessage,
         mut body: SuspendedBody,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Fate, Refusal> {
         let account = entry.account.clone();
         let cell = self.account_cell(&account)?;
         if self.was_suspended_elsewhere(cell, &entry).await? {
             self.metrics.count_inbound(&account, "duplicate");
-            return Ok(());
+            return Ok(Fate::Duplicate);
         }
         self.check_room_to_suspend(cell)?;
+        let fate = Fate::Suspended { id: entry.id.clone(), cause: entry.cause() };
         writes.put(&entry);
         body.entry = Some(entry);
         // A flood of spam must not use the room that replies and workers need.
@@ -404,7 +406,7 @@ impl Service {
         let committed = self.context.store.commit(cell, writes).await?;
         let result = if committed.is_some() { "suspended" } else { "duplicate" };
         self.metrics.count_inbound(&account, result);
-        Ok(())
+        Ok(if committed.is_some() { fate } else { Fate::Duplicate })
     }
 }
 

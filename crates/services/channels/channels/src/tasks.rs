@@ -15,6 +15,7 @@ use crate::rules::RETRY;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, PollCursor};
+use crate::trail::failure_name;
 
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest delay that a provider can impose on polling.
@@ -111,7 +112,9 @@ impl Service {
                 tokio::select! {
                     biased;
                     () = deposed => {}
-                    _ = self.poll_as_leader(account, cell) => {}
+                    result = self.poll_as_leader(account, cell) => {
+                        self.context.tolerate("read or commit the poll cursor", result);
+                    }
                 }
             }
             sleep(2 * TICK).await;
@@ -164,8 +167,18 @@ impl Service {
                     sleep(delay.clamp(TICK, POLL_DELAY_MAX)).await;
                     continue;
                 }
-                Err(_) => {
+                Err(error) => {
                     failures = failures.saturating_add(1);
+                    if failures.is_power_of_two() {
+                        // The text can quote the provider, so only the account's health shows it.
+                        let outcome = failure_name(&error);
+                        tracing::warn!(
+                            account = name,
+                            outcome,
+                            failures,
+                            "failed to poll a channel"
+                        );
+                    }
                     let mut delay = RETRY.delay(failures);
                     // A poll signs in like a probe, so it backs off like one.
                     if !self.is_usable(name) {

@@ -3,7 +3,6 @@
 //! Invariant: the response is 200 only after every event is committed or spooled. A request takes
 //! one of its account's permits only once it has arrived in full and is known to be authentic.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +26,16 @@ const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 const FREE_BODY_KIB: usize = 16;
 /// Maximum size of the rest of the unverified bodies from one network, in KiB.
 const BODIES_PER_NETWORK_KIB: u32 = 32 * 1024;
-/// Maximum size of the rest of the unverified bodies from all networks, in KiB.
-const BODIES_KIB: u32 = 16 * BODIES_PER_NETWORK_KIB;
+/// Maximum size of the rest of the unverified bodies from all networks, in KiB. It shrinks with the
+/// node's memory.
+const BODIES_KIB: usize = 16 * BODIES_PER_NETWORK_KIB as usize;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn router(service: Arc<Service>) -> axum::Router {
     let route = axum::routing::get(receive).post(receive);
-    let bodies = Slots::new("KiB of webhook requests", BODIES_PER_NETWORK_KIB, BODIES_KIB);
+    let bodies_kib = service.context.env.memory.scale(BODIES_KIB) as u32;
+    let bodies = Slots::new("KiB of webhook requests", BODIES_PER_NETWORK_KIB, bodies_kib);
     axum::Router::new().route("/channels/{account}", route).with_state((service, bodies))
 }
 
@@ -66,7 +67,7 @@ fn retry_later() -> Response {
 }
 
 fn webhook_url(origin: &str, account: &str) -> String {
-    format!("{}/channels/{account}", origin.trim_end_matches('/'))
+    format!("{origin}/channels/{account}")
 }
 
 async fn receive(
@@ -93,12 +94,10 @@ async fn receive(
         Ok(Err(status)) => return status.into_response(),
         Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
     };
-    let nodes = service.context.cluster.nodes();
-    let urls =
-        BTreeSet::from_iter(nodes.iter().map(|node| webhook_url(&node.public_url, &account)));
+    let origins = service.context.addresses().accepted();
     let request = WebhookRequest {
         method: head.method,
-        urls: urls.into_iter().collect(),
+        urls: origins.iter().map(|origin| webhook_url(origin, &account)).collect(),
         query: head.uri.query().unwrap_or_default().to_owned(),
         headers: head.headers,
         body,
@@ -115,9 +114,16 @@ async fn receive(
 }
 
 impl Service {
-    /// Returns an account's webhook address at each site, with this site's first.
+    /// Returns an account's webhook address at the public address, and then at each site, for providers
+    /// that take a fallback.
     pub(crate) fn webhook_urls(&self, account: &str) -> Vec<String> {
-        self.site_urls().iter().map(|origin| webhook_url(origin, account)).collect()
+        let addresses = self.context.addresses();
+        let mut sites = addresses.sites();
+        sites.dedup_by(|one, other| one.site == other.site);
+        let fallbacks = sites.iter().map(|site| site.url.as_str());
+        let fallbacks = fallbacks.filter(|origin| *origin != addresses.public());
+        let origins = std::iter::once(addresses.public()).chain(fallbacks);
+        origins.map(|origin| webhook_url(origin, account)).collect()
     }
 
     /// Returns the response, or `None` if the provider must retry.

@@ -24,6 +24,8 @@ use service_kit::{Registry, ServiceContext};
 
 use crate::redirector::Redirector;
 
+pub use settings::uses_of_site;
+
 service_kit::include_messages!("antiphon.hotline", stored);
 
 /// The state of the service on one node. Cheap to clone.
@@ -56,6 +58,7 @@ pub fn register(
     listen: Option<SocketAddr>,
 ) -> io::Result<()> {
     service_kit::use_links!(registry, context.links, [incidents]);
+    context.names_sites(settings::rename_site);
     let socket = listen.map(bind).transpose()?;
     let address = socket.as_ref().map(UdpSocket::local_addr).transpose()?;
     let hotlines = Hotlines::new(context, address);

@@ -25,6 +25,14 @@ service_kit::entity!(|hotline| Hotline {
     unique_keys: vec![hotline.number.clone()],
 });
 
+pub(crate) fn rename_site(hotline: &mut Hotline, rename: service_kit::SiteRename<'_>) {
+    // Settings that cannot be decoded are reported wherever they are used.
+    if let Ok(mut settings) = hotline.decode_settings() {
+        rename.apply(settings.targets.iter_mut().map(|target| &mut target.site));
+        hotline.settings = settings.encode_to_vec().into();
+    }
+}
+
 impl Hotline {
     pub(crate) fn decode_settings(&self) -> Result<v1::HotlineSettings, Refusal> {
         v1::HotlineSettings::decode(&*self.settings)
@@ -37,6 +45,21 @@ service_kit::declare_handlers!(|service: &Hotlines, request, call| {
     v1::SetHotlineRequest => set(service, request, call).await,
     v1::DeleteHotlineRequest => delete(&service.context.store, request, call).await,
 });
+
+/// Returns a message for each hotline that sends calls to the site.
+///
+/// # Errors
+/// Fails if a hotline is corrupt.
+pub fn uses_of_site(control: &service_kit::Snapshot, site: &str) -> Result<Vec<String>, Refusal> {
+    let mut uses = Vec::new();
+    for Stored { value: hotline, .. } in control.all::<Hotline>()? {
+        if hotline.decode_settings()?.targets.iter().any(|target| target.site == site) {
+            let account = hotline.account;
+            uses.push(format!("hotline {account} sends calls to the site: remove that target"));
+        }
+    }
+    Ok(uses)
+}
 
 async fn read_all(store: &Store) -> Result<Vec<Stored<Hotline>>, Refusal> {
     let scan = Scan::prefix(Hotline::KIND, Order::Id, "");

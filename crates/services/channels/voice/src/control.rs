@@ -35,7 +35,10 @@ async fn control(
         context.store.write(rpc, cell_of(&request.call_id)?, &request.request_id, rule).await;
     let offered = attempt.party.get().filter(|party| !party.conversation_id.is_empty());
     if let Some(party) = offered.filter(|_| result.as_ref().is_err_and(|e| !is_transient(e))) {
-        engine::end(context, &party.conversation_id).await.ok();
+        context.tolerate(
+            "end a refused party's conversation",
+            engine::end(context, &party.conversation_id).await,
+        );
     }
     result
 }

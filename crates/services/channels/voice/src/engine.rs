@@ -82,7 +82,7 @@ async fn open(context: &ServiceContext, call: &mut Call, facts: &Facts) -> Resul
         Ok(opened) => {
             // A message since the visitor pressed the button has resumed their chat.
             if let Some(chat) = source_in(context, call, ConversationState::Active).await {
-                hold(context, &chat).await.ok();
+                context.tolerate("hold a chat for its call", hold(context, &chat).await);
             }
             let queue = context.api.conversation_as_system(&opened.conversation_id).await?.queue;
             requests::opened(call, &opened.conversation_id, &queue, facts.now_ms);
@@ -196,6 +196,6 @@ async fn source_in(
 /// and the ACD resumes it afterward.
 pub(crate) async fn resume_source(context: &ServiceContext, call: &Call) {
     if let Some(source) = source_in(context, call, ConversationState::OnHold).await {
-        resume(context, &source).await.ok();
+        context.tolerate("resume a chat after its call", resume(context, &source).await);
     }
 }

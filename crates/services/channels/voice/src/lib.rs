@@ -57,6 +57,7 @@ use service_kit::{Registry, ServiceContext};
 pub use health::METRICS;
 pub use prompt_wav::{PromptWav, to_prompt_wav};
 pub use prompts::UPLOAD_BYTES_MAX;
+pub use servers::uses_of_site;
 
 service_kit::include_messages!("antiphon.voice", stored);
 
@@ -83,6 +84,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         prompts: prompts::Prompts::default(),
         test_calls: softphone::TestCalls::default(),
     });
+    servers::follow_site_renames(context);
     prompts::register(&service, registry);
     recordings::register(&service, registry);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());

@@ -85,12 +85,12 @@ pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
 /// Returns the ARI media URI with which a site's Asterisk fetches stored audio from a node nearby.
 pub(crate) fn media_uri(context: &ServiceContext, site: &str, audio_id: &str) -> Option<String> {
     let nodes = context.cluster.nodes().into_iter();
-    let usable = nodes.filter(|node| node.is_reachable && !node.public_url.is_empty());
+    let usable = nodes.filter(|node| node.is_reachable);
     // This node is certainly running, while the loss of another may not have been noticed yet.
     let node = usable.min_by_key(|node| {
         (node.is_drained || node.is_leaving, node.site != site, node.name != context.node_name)
     })?;
-    Some(format!("sound:{}{PATH}/{audio_id}.wav", node.public_url.trim_end_matches('/')))
+    Some(format!("sound:{}{PATH}/{audio_id}.wav", context.addresses().of_site_with(&node)))
 }
 
 /// Returns the audio that tells an account's callers of an incident, if there is one. Until the notice

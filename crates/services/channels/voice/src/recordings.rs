@@ -166,7 +166,8 @@ impl Timer for Recorder {
                 tracing::warn!(id = %recording.id, step, reason, "gave up on a call's recording");
                 writes.delete::<Recording>(&recording.id)
             }
-            Err(_) => {
+            Err(refused) => {
+                self.context.log_failure("process a call's recording", &refused);
                 recording.failures += 1;
                 recording.due_wall_ms = RETRY.due_ms(recording.failures, now_ms);
                 writes.put(&recording)

@@ -271,7 +271,9 @@ impl Session<'_> {
             let seen = earlier.get(&channel.id).copied().unwrap_or_else(Instant::now);
             if seen.elapsed() >= ANSWER_WAIT && self.cell.confirm_leadership().await.is_ok() {
                 tracing::warn!(site = self.site.name, "refused a call that no leader has answered");
-                self.connection.ari.hang_up(&channel.id, Rejection::Congestion).await.ok();
+                if self.connection.ari.hang_up(&channel.id, Rejection::Congestion).await.is_err() {
+                    tracing::warn!(site = self.site.name, "failed to hang up a refused call");
+                }
             }
             unanswered.insert(channel.id.clone(), seen);
         }

@@ -89,7 +89,13 @@ impl Bucket {
     /// Returns true if there is a bucket, and it may store files with this residency.
     pub(crate) fn is_within(&self, residency: &Residency) -> bool {
         let sites = &self.config.bucket_sites;
-        let is_local = !sites.is_empty() && sites.iter().all(|site| allows(residency, site));
+        // The node's configuration file keeps the former ID of a site that was renamed.
+        let routing = self.context.cluster.routing_config();
+        let is_allowed = |site: &String| {
+            let site = routing.as_ref().map_or(site.as_str(), |config| config.current_site(site));
+            allows(residency, site)
+        };
+        let is_local = !sites.is_empty() && sites.iter().all(is_allowed);
         !self.config.bucket.is_empty() && (residency.is_anywhere() || is_local)
     }
 

@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, message_malformed, refusal};
-use service_kit::{ClusterNode, PeerHandler, ServiceContext};
+use service_kit::{ClusterNode, NodeRole, PeerHandler, ServiceContext};
 use types::routing_config::Residency;
 
 use crate::local::{CHUNK_BYTES, TRANSFER_AGE_MAX};
@@ -117,16 +117,27 @@ impl Spread {
     }
 }
 
+/// Returns the site of the voter, if one of the other `nodes` holds the copy.
+fn first_of_two_sites(nodes: &[ClusterNode]) -> Option<String> {
+    nodes.iter().find(|node| node.role == NodeRole::Copy)?;
+    nodes.iter().find(|node| node.role == NodeRole::Regular).map(|node| node.site.clone())
+}
+
 impl Attachments {
-    /// Returns the nodes within a residency that are staying in the cluster.
+    /// Returns the nodes within a residency that are staying in the cluster. Of the second of two
+    /// sites, that is only the node that can be promoted.
     pub(crate) fn nodes_within(&self, residency: &Residency) -> Vec<ClusterNode> {
         let mut nodes = self.context.cluster.nodes();
-        nodes.retain(|node| allows(residency, &node.site) && !node.is_leaving);
+        nodes.retain(|node| {
+            allows(residency, &node.site) && !node.is_leaving && node.role != NodeRole::Spare
+        });
         nodes
     }
 
     /// Copies a file until enough sites have it, and returns all holders. `kept` have it already.
     /// `is_anonymous` is true if an anonymous visitor is uploading it.
+    ///
+    /// Of two sites, the first is enough for a new file. A sweep then supplies the second.
     pub(crate) async fn replicate(
         &self,
         file: &File,
@@ -137,6 +148,7 @@ impl Attachments {
     ) -> Result<Vec<String>, Refusal> {
         let mut candidates = self.nodes_within(residency);
         let spread = Spread::over(&candidates);
+        let first_site = first_of_two_sites(&candidates).filter(|_| kept.is_empty());
         candidates.retain(|node| node.is_reachable);
         // The random part spreads the files evenly.
         candidates.sort_by_cached_key(|node| {
@@ -154,6 +166,9 @@ impl Attachments {
             while places.len() < spread.copies {
                 let is_elsewhere = |node: &ClusterNode| !places.contains(&spread.place(node));
                 let next = candidates.iter().position(is_elsewhere);
+                if next.is_none() && first_site.as_ref().is_some_and(|site| places.contains(site)) {
+                    break;
+                }
                 let node = candidates.remove(next.ok_or_else(|| failure.clone())?);
                 places.insert(spread.place(&node));
                 sending.push(async move {
@@ -176,6 +191,20 @@ impl Attachments {
                 }
                 None => return Ok(holders),
             }
+        }
+    }
+
+    /// Starts a sweep if the second of two sites is reachable, but has missed a new file. Otherwise its
+    /// return starts one.
+    pub(crate) async fn complete_copy(&self, file: &File, residency: &Residency) {
+        let has_missed = |node: &ClusterNode| {
+            node.role == NodeRole::Copy && node.is_reachable && !file.holders.contains(&node.name)
+        };
+        if let Some(holder) = file.holders.first()
+            && self.nodes_within(residency).iter().any(has_missed)
+            && let Err(refused) = self.call(holder, Operation::Sweep(true)).await
+        {
+            tracing::warn!(error = refused.message, "a file waits for the next routine sweep");
         }
     }
 
@@ -300,6 +329,10 @@ impl Attachments {
             Operation::Remove(blob) => self.local.remove(&blob).await.map(|()| Bytes::new()),
             Operation::HasHandedOver(_) if self.has_handed_over() => Ok(Bytes::new()),
             Operation::HasHandedOver(_) => return Err(unavailable("files are still being copied")),
+            Operation::CountShort(_) => match self.short_files() {
+                Some(count) => Ok(Bytes::copy_from_slice(&count.to_be_bytes())),
+                None => return Err(unavailable("the files are being checked")),
+            },
             Operation::Sweep(_) => {
                 self.local.request_sweep();
                 Ok(Bytes::new())
@@ -322,6 +355,18 @@ pub async fn has_handed_over(context: &ServiceContext, name: &str) -> Option<boo
     let request = PeerRequest { operation }.encode_to_vec().into();
     let answer = context.peers.call(name, METHOD, request, HANDOVER_TIMEOUT);
     Some(answer.await.is_ok())
+}
+
+/// Returns how many files have too few copies, or `None` while a reachable node has not counted its own.
+pub async fn files_to_copy(context: &ServiceContext) -> Option<u64> {
+    let operation = Some(Operation::CountShort(true));
+    let request = Bytes::from(PeerRequest { operation }.encode_to_vec());
+    let mut nodes = context.cluster.nodes();
+    nodes.retain(|node| node.is_reachable);
+    let ask = |node| context.peers.call(node, METHOD, request.clone(), HANDOVER_TIMEOUT);
+    let answers = futures::future::join_all(nodes.iter().map(|node| ask(&node.name))).await;
+    let count = |answer: Bytes| Some(u64::from_be_bytes(answer[..].try_into().ok()?));
+    answers.into_iter().map(|answer| count(answer.ok()?)).sum()
 }
 
 #[async_trait::async_trait]

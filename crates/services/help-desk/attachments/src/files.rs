@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{Attachment, ErrorReason, GetTranscriptRequest, Refusal};
-use requests::errors::{
-    exhausted, field_invalid, is_permanent, no_routing_config, not_found, refusal,
-};
+use requests::errors::{exhausted, field_invalid, is_permanent, not_found, refusal};
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
@@ -172,6 +170,7 @@ impl Attachments {
             self.complete(cell, &reserved, &file).await?;
             // The sweep after a join does not see a file that was still incomplete.
             if spread() == before {
+                self.complete_copy(&file, &residency).await;
                 return Ok(new.to_attachment());
             }
         })
@@ -494,16 +493,13 @@ impl Files for Attachments {
     }
 
     fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal> {
-        let nodes = self.context.cluster.nodes();
-        let own = (nodes.iter()).find(|node| node.name == self.context.node_name);
-        let origin = &own.ok_or_else(no_routing_config)?.public_url;
         let path = self.sign(&Grant {
             owner: Some(self.owner(owner)?),
             expires_wall_ms: self.context.now_ms().saturating_add(ttl_ms),
             attachment_id: id.to_owned(),
             ..Grant::default()
         });
-        Ok(format!("{}{path}", origin.trim_end_matches('/')))
+        Ok(format!("{}{path}", self.context.public_url()))
     }
 }
 

@@ -16,10 +16,11 @@ use crate::stored::Grant;
 use crate::{Attachments, v1};
 
 /// How long a path is valid.
-const PATH_MS: u64 = 10 * MINUTE_MS;
+pub(crate) const PATH_MS: u64 = 10 * MINUTE_MS;
 
 service_kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
     v1::CreateUploadRequest => service.create_upload(request, call).await,
+    v1::CreateUploadCheckRequest => crate::upload_check::create(service),
     v1::GetDownloadRequest => service.get_download(request, call).await,
 });
 

@@ -96,6 +96,17 @@ impl Attachments {
         self.health.latest.lock().as_ref().is_some_and(is_complete)
     }
 
+    /// Returns how many of this node's files have too few copies, if it has counted them since the last
+    /// change.
+    pub(crate) fn short_files(&self) -> Option<u64> {
+        let now = self.inputs();
+        let latest = self.health.latest.lock().clone();
+        match latest.filter(|finding| finding.inputs == now) {
+            Some(finding) => Some(finding.short_files),
+            None => (!self.knows_files(&now.cells)).then_some(0),
+        }
+    }
+
     /// Returns false if this node knows of no file at all.
     fn knows_files(&self, cells: &[u32]) -> bool {
         let mut replicas = (cells.iter()).filter_map(|cell| self.context.store.replica(*cell));

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `handlers`, `settings` | The RPCs and their access checks. |
 //! | `grant`, `routes` | Signed paths, and `PUT` and `GET` under `/files/`. |
+//! | `upload_check` | A test upload that stores nothing. |
 //! | `content` | Type detection, programs and file names. |
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
 //! | `kept` | The files of tickets, the images of articles and the sounds of phone menus. |
@@ -38,6 +39,7 @@ mod service_test;
 mod settings;
 mod sweep;
 mod timers;
+mod upload_check;
 
 use std::sync::Arc;
 
@@ -46,7 +48,7 @@ use service_kit::{
 };
 
 pub use content::{INLINE_TYPES, media_types};
-pub use copies::has_handed_over;
+pub use copies::{files_to_copy, has_handed_over};
 pub use health::METRICS;
 pub use lost::{ACCEPTED_FILES_MAX, missing_paths};
 

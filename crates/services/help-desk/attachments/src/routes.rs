@@ -20,6 +20,7 @@ use requests::budget::{Budget, DAY, RefusalLog};
 use requests::errors::{
     REASON_HEADER, code, exhausted, field_invalid, permission_denied, reason_text, refusal,
 };
+use requests::limits::FILE_TRANSFER_WAIT;
 use requests::network::ClientNetwork;
 use requests::slots::{Slot, Slots};
 use serde_json::{Value, json};
@@ -31,8 +32,9 @@ use tonic::Code;
 use crate::stored::{File, Grant};
 use crate::{Attachments, MIB, content, model};
 
-/// The memory for the transfers of one class, in MiB. A transfer takes at least 1.
-const BUDGET_MIB: u32 = 128;
+/// The memory for the transfers of one class, in MiB. A transfer takes at least 1. It shrinks with
+/// the node's memory.
+const BUDGET_MIB: usize = 128;
 /// The part of it that the customers of one network can use, in MiB.
 const NETWORK_BUDGET_MIB: u32 = 32;
 const BUDGET_NAME: &str = "MiB of files in transfer";
@@ -40,8 +42,6 @@ const BUDGET_NAME: &str = "MiB of files in transfer";
 const UPLOAD_BYTES_MIN: u64 = 256 * 1024;
 /// How long a transfer waits for its share of the budget.
 const BUDGET_WAIT: Duration = Duration::from_secs(5);
-/// How long a client may take to send or receive a file.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a client may pause during a transfer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The size of the pieces in which a download is handed to the connection.
@@ -53,6 +53,8 @@ pub(crate) struct Transfers {
     anonymous: Slots,
     verified: Slots,
     others: Slots,
+    /// The size of each of those.
+    budget_mib: u32,
     /// The bytes that anonymous visitors may store.
     uploads: Budget,
     refusals: RefusalLog,
@@ -63,10 +65,13 @@ impl Transfers {
         let config = context.config.borrow().anonymous.clone();
         let upload_bytes = u64::from(config.upload_mib_per_day) * MIB;
         let total_bytes = upload_bytes * u64::from(config.total_factor);
+        // One network must not be able to take all of it.
+        let budget_mib = (context.env.memory.scale(BUDGET_MIB) as u32).max(2 * NETWORK_BUDGET_MIB);
         Self {
-            anonymous: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, BUDGET_MIB),
-            verified: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, BUDGET_MIB),
-            others: Slots::new(BUDGET_NAME, BUDGET_MIB, BUDGET_MIB),
+            anonymous: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, budget_mib),
+            verified: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, budget_mib),
+            others: Slots::new(BUDGET_NAME, budget_mib, budget_mib),
+            budget_mib,
             uploads: Budget::new("files", DAY, upload_bytes, total_bytes),
             refusals: RefusalLog::default(),
         }
@@ -83,20 +88,21 @@ impl Transfers {
             (true, false) => &self.verified,
             (false, _) => &self.others,
         };
-        let mib = bytes.div_ceil(MIB).clamp(1, BUDGET_MIB.into()) as u32;
+        let mib = bytes.div_ceil(MIB).clamp(1, self.budget_mib.into()) as u32;
         let slot = timeout(BUDGET_WAIT, budget.take(network, mib)).await;
-        slot.map_err(|_| exhausted(BUDGET_NAME, BUDGET_MIB as usize))
+        slot.map_err(|_| exhausted(BUDGET_NAME, self.budget_mib as usize))
     }
 }
 
 pub(crate) fn router(service: Arc<Attachments>) -> Router {
     let methods = axum::routing::get(download).put(upload);
     let router = Router::new().route("/files/{token}", methods);
-    router.with_state(service)
+    let check = axum::routing::put(crate::upload_check::receive);
+    router.route("/files/check/{token}", check).with_state(service)
 }
 
 /// A refusal in the error format of the HTTP/JSON API.
-struct Failure(Refusal);
+pub(crate) struct Failure(Refusal);
 
 impl From<Refusal> for Failure {
     fn from(refused: Refusal) -> Self {
@@ -136,7 +142,7 @@ impl IntoResponse for Failure {
     }
 }
 
-fn respond(value: &Value) -> Response {
+pub(crate) fn respond(value: &Value) -> Response {
     let headers = [
         ("content-type", "application/json"),
         ("x-content-type-options", "nosniff"),
@@ -170,7 +176,7 @@ async fn upload(
     let network = ClientNetwork::of(&request);
     let _permit = service.transfers.admit(&grant, network, grant.size_bytes).await?;
     let reading = read_body(request.into_body(), grant.size_bytes as usize);
-    let bytes = timeout(TRANSFER_TIMEOUT, reading).await;
+    let bytes = timeout(FILE_TRANSFER_WAIT, reading).await;
     let bytes = bytes.map_err(|_| too_slow())??;
     // A path can be used many times and from anywhere, so each use counts.
     if grant.is_anonymous {
@@ -182,7 +188,7 @@ async fn upload(
     Ok(respond(&to_json(&service.store(&grant, bytes).await?)))
 }
 
-fn too_slow() -> Refusal {
+pub(crate) fn too_slow() -> Refusal {
     let message = "the file did not arrive in time and was not stored";
     refusal(ErrorReason::RequestTimeout, message)
 }
@@ -230,7 +236,7 @@ async fn download(
             }
         }
     };
-    let task = async move { timeout(TRANSFER_TIMEOUT, sending).await.unwrap_or_default() };
+    let task = async move { timeout(FILE_TRANSFER_WAIT, sending).await.unwrap_or_default() };
     let edge = &service.context.env.edge;
     edge.spawn("attachment download", task).detach();
     let pieces = futures::stream::poll_fn(move |context| receiver.poll_recv(context));

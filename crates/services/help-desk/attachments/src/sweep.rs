@@ -118,7 +118,9 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
             }
             if Instant::now() >= next_measurement {
                 // A disk that does not answer keeps the problem.
-                service.local.measure_disk().await.ok();
+                if let Err(error) = service.local.measure_disk().await {
+                    tracing::debug!(%error, "cannot measure the disk of the attachments");
+                }
                 next_measurement = Instant::now() + MEASURE_INTERVAL;
             }
             drop(service);

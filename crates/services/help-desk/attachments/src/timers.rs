@@ -239,7 +239,10 @@ impl Timer for Removals {
         let is_gone_from_disks = service.call_all(Operation::Remove(removal.blob.clone())).await;
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
-        if removal.in_bucket && service.bucket.remove(&removal.blob).await.is_err() {
+        if removal.in_bucket
+            && let Err(refused) = service.bucket.remove(&removal.blob).await
+        {
+            service.context.log_failure("remove a file from the bucket", &refused);
             removal.due_wall_ms = REMOVAL_RETRY.due_ms(1, service.context.now_ms());
             writes.put(&removal);
         } else if is_gone_from_disks {

@@ -68,7 +68,10 @@ impl Service {
                 self.renew(&profile).await;
                 if found.pointer.map(|pointer| pointer.0) != home {
                     // The region has moved. After a failure, the next contact tries again.
-                    drop(self.update_pointer(identity, &profile.value.id).await);
+                    self.context.tolerate(
+                        "move a profile's pointer",
+                        self.update_pointer(identity, &profile.value.id).await,
+                    );
                 }
                 return Ok(profile.value);
             }
@@ -150,7 +153,7 @@ impl Service {
             writes.put(&self.pointer_update(&profile.id, profile.members.clone()));
         }
         writes.update(found, &renewed);
-        drop(self.commit(cell, writes).await);
+        self.context.tolerate("renew a profile", self.commit(cell, writes).await);
     }
 }
 

@@ -246,7 +246,7 @@ impl Service {
         let mut writes = Transaction::default();
         writes.update(found, &profile);
         writes.put(&self.pointer_update(&profile.id, profile.members.clone()));
-        drop(self.commit(cell, writes).await);
+        self.context.tolerate("store the CRM's answer", self.commit(cell, writes).await);
     }
 
     /// Returns a customer's details with the CRM's level and tags, or `None` if no CRM answers.

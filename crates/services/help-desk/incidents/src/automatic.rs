@@ -71,7 +71,10 @@ pub(crate) async fn watch_sites(service: &Service) {
         }
         if !writes.is_empty() {
             // After a failure, the next check finds the same changes.
-            with_leader_timeout(store.commit(CONTROL_GROUP, writes)).await.ok();
+            service.context.tolerate(
+                "record a site's outage",
+                with_leader_timeout(store.commit(CONTROL_GROUP, writes)).await,
+            );
         }
     }
 }

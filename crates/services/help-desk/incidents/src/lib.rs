@@ -56,6 +56,10 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     service_kit::use_links!(registry, context.links, [channels, customers]);
+    context.names_sites::<stored::IncidentRecord>(|incident, rename| {
+        let scope = incident.details.iter_mut().flat_map(|details| &mut details.scope);
+        rename.apply(scope.flat_map(|scope| &mut scope.sites));
+    });
     let service =
         Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;

@@ -460,6 +460,7 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         is_reachable,
         is_drained,
         is_leaving: false,
+        role: service_kit::NodeRole::Regular,
         ..Default::default()
     };
     let healthy = [node("fra", true, false), node("fra", false, false), node("iad", false, true)];

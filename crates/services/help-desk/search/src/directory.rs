@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use fulltext::{Index, Writer};
-use platform::Env;
+use fulltext::{Index, WRITER_BYTES, Writer};
+use platform::{Env, MemoryBudget};
 use service_kit::ServiceContext;
 
 use crate::indexes::Failure;
@@ -75,6 +75,7 @@ pub(crate) struct Opened {
 /// Opens an index, or starts an empty one if it is damaged or its checkpoint is not usable.
 pub(crate) fn open(
     directory: Option<&Path>,
+    memory: MemoryBudget,
     is_usable: &dyn Fn(&str) -> bool,
 ) -> Result<Opened, Failure> {
     let Some(directory) = directory else {
@@ -88,7 +89,7 @@ pub(crate) fn open(
         if !is_new && !is_usable(&checkpoint) {
             return None;
         }
-        let writer = index.writer().ok()?;
+        let writer = index.writer_within(memory.scale(WRITER_BYTES)).ok()?;
         Some(Opened { index, writer, checkpoint })
     };
     let opened = open().or_else(|| {

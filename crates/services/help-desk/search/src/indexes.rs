@@ -336,7 +336,7 @@ async fn update<I: Indexer>(
         match indexer.purge(pool, records).await {
             Ok(()) => purged.send(()).unwrap_or_default(),
             Err(Failure::Damaged) => return Err(Failure::Damaged),
-            Err(_) => {}
+            Err(_) => tracing::warn!("failed to purge erased data from a search index"),
         }
     }
     Ok(view)
@@ -407,7 +407,9 @@ async fn run<I: Indexer>(
         }
         Ok(())
     };
-    blocking(&pool, close).await.ok();
+    if blocking(&pool, close).await.is_err() {
+        tracing::warn!("failed to close a search index");
+    }
 }
 
 #[cfg(test)]

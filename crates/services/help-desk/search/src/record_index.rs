@@ -101,6 +101,7 @@ struct State {
 impl State {
     fn open(
         directory: Option<&Path>,
+        memory: platform::MemoryBudget,
         origin: String,
         source: Arc<dyn SearchSource>,
         stop: CancellationToken,
@@ -108,7 +109,7 @@ impl State {
     ) -> Result<Self, Failure> {
         let is_usable =
             |text: &str| Checkpoint::decode(text).is_some_and(|found| found.origin == origin);
-        let Opened { index, writer, checkpoint } = directory::open(directory, &is_usable)?;
+        let Opened { index, writer, checkpoint } = directory::open(directory, memory, &is_usable)?;
         let checkpoint = Checkpoint::decode(&checkpoint).unwrap_or(Checkpoint {
             origin,
             era: records.era().number(),
@@ -351,7 +352,9 @@ impl RecordIndex {
         let origin = self.origin.clone();
         let source = self.source.clone();
         let stop = self.stop.clone();
-        let open = move || State::open(directory.as_deref(), origin, source, stop, &records);
+        let memory = self.env.memory;
+        let open =
+            move || State::open(directory.as_deref(), memory, origin, source, stop, &records);
         let state = blocking(pool, open).await?;
         Ok(self.state.insert(Arc::new(Mutex::new(state))).clone())
     }
@@ -402,8 +405,16 @@ mod tests {
 
     fn open(directory: &Path, origin: &str, records: &Records) -> State {
         let source = Arc::<Notes>::default();
-        State::open(Some(directory), origin.to_owned(), source, CancellationToken::new(), records)
-            .unwrap()
+        let memory = platform::MemoryBudget::SMALLEST;
+        State::open(
+            Some(directory),
+            memory,
+            origin.to_owned(),
+            source,
+            CancellationToken::new(),
+            records,
+        )
+        .unwrap()
     }
 
     /// Writes notes without the index key for revisions.

@@ -38,19 +38,16 @@ fn customer_hash(key: &hmac::Key, survey: &Survey) -> String {
     URL_SAFE_NO_PAD.encode(&hmac::sign(key, text.as_bytes()).as_ref()[..CUSTOMER_BYTES])
 }
 
-/// Returns a survey's link at this site if it has a public URL, and otherwise at another one.
+/// Returns a survey's link.
 pub(crate) fn url(service: &Surveys, survey: &Survey) -> Option<String> {
     let context = &service.context;
-    let nodes = context.cluster.nodes();
-    let public = nodes.iter().filter(|node| !node.public_url.is_empty());
-    let node = public.min_by_key(|node| node.site != context.site)?;
     let key_id = context.keyring.active();
     let key = context.signing_key(key_id, PURPOSE)?;
     let expiry_s = survey.closes_wall_ms / 1_000;
     let customer = customer_hash(&key, survey);
     let signed = format!("{}.{expiry_s}.{key_id}.{customer}", survey.id);
     let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
-    let origin = node.public_url.trim_end_matches('/');
+    let origin = context.public_url();
     Some(format!("{origin}/survey#{signed}.{tag}"))
 }
 

@@ -18,6 +18,7 @@ use requests::errors::{
     REASON_HEADER, exhausted, field_invalid, is_transient, not_found, permission_denied,
     reason_text, refusal,
 };
+use requests::limits::FILE_TRANSFER_WAIT;
 use serde_json::json;
 use service_kit::{
     Address, Entity as _, FileKeepers, MINUTE_MS, Transaction, not_allowed, principal, require,
@@ -34,7 +35,6 @@ const PURPOSE: &str = "ticket upload";
 pub(crate) const PATH_MS: u64 = 10 * MINUTE_MS;
 /// The number of uploads that a node holds in memory.
 const UPLOADS_MAX: usize = 8;
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::CreateTicketUploadRequest => create_upload(service, request, call).await,
@@ -193,7 +193,7 @@ async fn store(
     let permit = timeout(Duration::from_secs(10), uploads.acquire()).await;
     let _permit = permit.map_err(|_| exhausted("uploads", UPLOADS_MAX))?;
     let size = grant.size_bytes as usize;
-    let bytes = timeout(UPLOAD_TIMEOUT, axum::body::to_bytes(request.into_body(), size)).await;
+    let bytes = timeout(FILE_TRANSFER_WAIT, axum::body::to_bytes(request.into_body(), size)).await;
     let late = |_| refusal(ErrorReason::RequestTimeout, "the file did not arrive in time");
     let bytes = bytes.map_err(late)?.ok().filter(|bytes| bytes.len() == size);
     let bytes = bytes.ok_or_else(|| field_invalid("size_bytes", "differs from the body's size"))?;

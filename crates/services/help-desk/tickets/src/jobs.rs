@@ -140,6 +140,7 @@ impl Timer for Jobs {
                 writes.put(&job)
             }
             Err(refused) if !is_permanent(&refused) => {
+                self.0.context.log_failure("run a ticket's job", &refused);
                 job.due_wall_ms = RETRY.due_by_age_ms(job.created_wall_ms, now_ms);
                 writes.put(&job)
             }

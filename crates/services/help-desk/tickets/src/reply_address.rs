@@ -148,12 +148,8 @@ impl Service {
         record: &ReplyAddress,
         mailbox: &str,
         language: &str,
-    ) -> Result<OutboxMessage, Refusal> {
+    ) -> OutboxMessage {
         let context = &self.context;
-        let nodes = context.cluster.nodes();
-        let public = nodes.iter().filter(|node| !node.public_url.is_empty());
-        let node = public.min_by_key(|node| node.site != context.site);
-        let node = node.ok_or_else(|| not_allowed("no node has a public URL for the link"))?;
         let grant = ConfirmationGrant {
             expires_wall_ms: record.link_expires_wall_ms,
             customer_key: record.id(),
@@ -162,11 +158,11 @@ impl Service {
         };
         let token = context.sign_token(PURPOSE, &grant.encode_to_vec());
         let language = locales::closest(language);
-        let origin = node.public_url.trim_end_matches('/');
+        let origin = context.public_url();
         let link = format!("{origin}/confirm-email?language={language}#{token}");
         let subject = locales::text(language, "server.tickets.confirmSubject").to_owned();
         let recipient = Address { account: mailbox.to_owned(), customer: record.address().into() };
-        Ok(OutboxMessage {
+        OutboxMessage {
             thread: format!("confirmation/{}/{}", grant.address_hash, grant.expires_wall_ms),
             sequence: 1,
             customer: record.identity(),
@@ -179,7 +175,7 @@ impl Service {
             // After an outage, the links of several days must not arrive together.
             give_up_ms: context.now_ms() + DAY_MS,
             ..OutboxMessage::default()
-        })
+        }
     }
 
     /// Returns the writes that set the caller's address and send its link.
@@ -199,7 +195,7 @@ impl Service {
         let mut link = None;
         if !address.is_empty() && !email.confirmed && !record.has_fresh_link(now_ms) {
             record.link_expires_wall_ms = now_ms + LINK_MS;
-            let mail = self.confirmation(cell, &record, &self.mailbox_of(caller)?, language)?;
+            let mail = self.confirmation(cell, &record, &self.mailbox_of(caller)?, language);
             self.context.count_daily(LINKS_PER_CLIENT, &client_of(call), call).await?;
             match self.context.count_daily(LINKS_PER_RECIPIENT, &recipient_of(address), call).await
             {

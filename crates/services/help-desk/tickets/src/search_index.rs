@@ -158,7 +158,13 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         [own.clone(), vec![not(field, ""), not("account", account)]].concat()
     };
     if caller.role() == Role::Supervisor {
-        for (field, limit) in [("queue", &caller.queues), ("site", &caller.sites)] {
+        // A ticket keeps the ID that its site had when it was created.
+        let renamed = policy.routing.iter().flat_map(|config| &config.former_sites);
+        let former =
+            renamed.filter(|(_, site)| caller.sites.iter().any(|own| own == site.as_str()));
+        let mut sites = caller.sites.clone();
+        sites.extend(former.map(|(former, _)| former.to_string()));
+        for (field, limit) in [("queue", &caller.queues), ("site", &sites)] {
             if !limit.is_empty() {
                 lists.push([any_of(field, limit), vec![term(field, "")], own.clone()].concat());
             }

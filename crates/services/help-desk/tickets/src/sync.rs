@@ -100,6 +100,7 @@ impl Timer for SyncTimer {
         };
         match result {
             Err(refused) if !is_conversation_gone(&refused) => {
+                self.0.context.log_failure("sync a conversation", &refused);
                 let now_ms = self.0.context.now_ms();
                 let due_wall_ms = RETRY.due_by_age_ms(due.value.requested_wall_ms, now_ms);
                 writes.update(&due, &SyncTask { due_wall_ms, ..due.value.clone() })
@@ -230,7 +231,11 @@ impl Service {
             return Ok((cell, found));
         }
         // The ticket stays readable while the chat's cell does not answer.
-        tokio::time::timeout(CELL_WAIT, self.sync(&ticket.conversation_id)).await.ok();
+        if let Ok(result) =
+            tokio::time::timeout(CELL_WAIT, self.sync(&ticket.conversation_id)).await
+        {
+            self.context.tolerate("sync a live chat", result);
+        }
         self.visible(id, caller).await
     }
 
@@ -371,7 +376,11 @@ impl Service {
         if !previous.is_empty() && !options.skips_previous {
             let options = Options { skips_previous: true, ..Options::default() };
             // A message out of order is better than a delayed one.
-            tokio::time::timeout(CELL_WAIT, self.run_sync(previous, options)).await.ok();
+            if let Ok(result) =
+                tokio::time::timeout(CELL_WAIT, self.run_sync(previous, options)).await
+            {
+                self.context.tolerate("sync the previous conversation", result);
+            }
         }
         let key = customer_key(&Address::of(conversation));
         let latest = self.context.store.get::<LatestTicket>(position.home, &key).await?;
@@ -634,6 +643,9 @@ impl Service {
         if !self.commit_copy(cell, writes, home, &envelope_ids).await? {
             return Ok(Step::Conflict);
         }
+        if read.is_none() && channel.is_some() {
+            log_ticket(&conversation.conversation_id, &ticket_id);
+        }
         if !batch.is_complete {
             return Ok(Step::More);
         }
@@ -657,10 +669,15 @@ impl Service {
         let is_committed = store.commit(cell, writes).await?.is_some();
         if is_committed && !afterward.is_empty() {
             // An envelope that is left over expires.
-            store.commit(home, afterward).await.ok();
+            self.context.tolerate("delete envelopes", store.commit(home, afterward).await);
         }
         Ok(is_committed)
     }
+}
+
+/// Completes the log's trail of a message that has opened a conversation before it had a ticket.
+fn log_ticket(conversation: &str, ticket: &str) {
+    tracing::info!(target: service_kit::MESSAGE_LOG, conversation, ticket, "conversation has a ticket");
 }
 
 /// Returns true if a conversation belongs to its customer's latest ticket, as on a messenger.

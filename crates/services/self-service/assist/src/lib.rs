@@ -48,6 +48,9 @@ struct Assist {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [dialogues]);
+    context.names_sites::<stored::Settings>(|settings, rename| {
+        rename.apply(settings.endpoints.iter_mut().flat_map(|endpoint| &mut endpoint.sites));
+    });
     let assist = Assist::start(context, &registry.metrics);
     registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }

@@ -4,14 +4,13 @@
 //! that the bot's address policy allows.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use outbound::address_guard::parse_url;
+use outbound::address_guard::{AddressPolicy, parse_url};
 use outbound::http::root_cause;
 use outbound::{ExternalService, signing};
 use parking_lot::Mutex;
-use platform::Env;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
@@ -216,9 +215,8 @@ impl Service {
             ca_file: &ca_file,
             connect_timeout: CONNECT_TIMEOUT,
         };
-        let guard = self.context.guard(server.allow_private_host);
-        let env = Env { network: Arc::new(guard), ..self.context.env.clone() };
-        Ok(service.connector(&env).await?.connection())
+        let policy = AddressPolicy::of(server.allow_private_host);
+        Ok(service.guarded_connector(&self.context.env, policy).await?.connection())
     }
 
     async fn send_grpc(

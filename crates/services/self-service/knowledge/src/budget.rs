@@ -15,8 +15,10 @@ pub(crate) const READS_MAX: u32 = 16;
 /// Maximum number of image reads in progress. They can wait for other nodes, so they have their own
 /// limit.
 const IMAGES_MAX: u32 = 16;
-/// Maximum size of the images that clients have yet to receive, in KiB.
-const UNSENT_IMAGES_KIB: u32 = 512 * 1024;
+/// Maximum size of the images that clients have yet to receive, in KiB. It shrinks with the node's memory.
+const UNSENT_IMAGES_KIB: usize = 512 * 1024;
+/// The least part of that for one network, in KiB. It has room for the largest image.
+const NETWORK_IMAGES_KIB_MIN: u32 = 32 * 1024;
 
 pub(crate) struct Budgets {
     /// Writes to the control group.
@@ -31,15 +33,17 @@ pub(crate) struct Budgets {
     pub(crate) unsent_images: Slots,
 }
 
-impl Default for Budgets {
-    fn default() -> Self {
+impl Budgets {
+    pub(crate) fn new(memory: platform::MemoryBudget) -> Self {
+        let images_kib = memory.scale(UNSENT_IMAGES_KIB) as u32;
+        let network_kib = (images_kib / 8).max(NETWORK_IMAGES_KIB_MIN);
         Self {
             votes: per_second("votes", 2),
             failed_searches: per_second("failed searches", 5),
             embeddings: per_second("semantic searches", 10),
             reads: Slots::new("help center requests", READS_MAX / 4, READS_MAX),
             images: Slots::new("image requests", IMAGES_MAX / 4, IMAGES_MAX),
-            unsent_images: Slots::new("KiB of images", UNSENT_IMAGES_KIB / 8, UNSENT_IMAGES_KIB),
+            unsent_images: Slots::new("KiB of images", network_kib, images_kib),
         }
     }
 }

@@ -208,7 +208,7 @@ impl Service {
     fn summary_of(&self, edit: &Edit) -> Result<v1::Article, Refusal> {
         let is_public = edit.published.as_ref().is_some_and(|text| !text.is_internal);
         let records = self.context.store.local_control();
-        self.summary(&records, &edit.article, is_public.then(|| self.origin()))
+        self.summary(&records, &edit.article, is_public.then(|| self.context.public_url()))
     }
 }
 

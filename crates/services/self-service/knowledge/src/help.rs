@@ -174,11 +174,12 @@ impl Service {
         let versions = available.iter().map(|other| ((*other).to_owned(), view.path(other)));
         let document = self.page(tag, versions.collect()).customer(view)?;
         // The page moves to another site if this one fails.
-        let urls = self.context.cluster.nodes().into_iter().map(|node| node.public_url);
-        let own = Vec::from_iter(urls.filter(|url| config::is_origin(url))).join(" ");
+        let addresses = self.context.addresses();
+        let own = Vec::from_iter(addresses.reachable()).join(" ");
+        let sites = addresses.failover_sources();
         let policy = format!(
             "default-src 'none'; script-src 'self'; style-src 'self'; \
-             img-src 'self' data: blob: {own}; connect-src 'self' {own}; form-action 'self'; \
+             img-src 'self' data: blob: {own}; connect-src 'self' {sites}; form-action 'self'; \
              base-uri 'none'; require-trusted-types-for 'script'; frame-ancestors 'none'"
         );
         Some(([(header::CONTENT_SECURITY_POLICY, policy)], Html(document)).into_response())

@@ -85,15 +85,8 @@ impl Service {
             context: context.clone(),
             staff,
             cache: search::Cache::default(),
-            budgets: budget::Budgets::default(),
+            budgets: budget::Budgets::new(context.env.memory),
         })
-    }
-
-    /// Returns the origin at which browsers reach this node.
-    fn origin(&self) -> String {
-        let mut nodes = self.context.cluster.nodes().into_iter();
-        let own = nodes.find(|node| node.name == self.context.node_name);
-        own.map(|node| node.public_url).unwrap_or_default()
     }
 
     /// Returns the part of the active cluster key that serves `purpose`.

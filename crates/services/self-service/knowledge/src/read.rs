@@ -93,7 +93,7 @@ impl Service {
         article: &Article,
     ) -> Result<v1::Article, Refusal> {
         let is_public = public(records, &article.id).is_ok();
-        self.summary(records, article, is_public.then(|| self.origin()))
+        self.summary(records, article, is_public.then(|| self.context.public_url()))
     }
 
     fn display_name(&self, label: &str) -> Result<String, Refusal> {
@@ -168,7 +168,7 @@ impl Service {
         }
         Ok(v1::GetArticleResponse {
             article: Some(self.stored_summary(&records, &article)?),
-            text: markdown::plain_text(&markup, Some(&self.origin())),
+            text: markdown::plain_text(&markup, Some(&self.context.public_url())),
             content: Some(text.into()),
             markup,
             versions,
@@ -186,7 +186,7 @@ impl Service {
         let markup = self.render(&text, &turn).await;
         let article = v1::HelpArticle {
             language: split_id(&text.article_id).1.to_owned(),
-            url: self.origin() + &model::path(&text.article_id),
+            url: self.context.public_url() + &model::path(&text.article_id),
             excerpt: markdown::excerpt(&markdown::plain_text(&markup, None)),
             article_id: text.article_id,
             title: text.title,

@@ -245,7 +245,7 @@ impl Service {
         } else {
             self.search_box(request, scope, &turn).await?
         };
-        let origin = self.origin();
+        let origin = self.context.public_url();
         let describe = |entry: &Arc<Entry>| v1::HelpArticle {
             article_id: entry.id.clone(),
             language: split_id(&entry.id).1.to_owned(),
@@ -344,7 +344,7 @@ impl Knowledge for Service {
 
     async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
         let text = read::public(&self.context.store.local_control(), id).ok()?;
-        let origin = self.origin();
+        let origin = self.context.public_url();
         let markup = self.render(&text, &Turn::default()).await;
         Some(ArticleMatch {
             text: markdown::plain_text(&markup, Some(&origin)),

@@ -119,6 +119,11 @@ impl Reporting {
         let latest = timeout(CELL_WAIT, context.store.query(cell, nothing, None)).await;
         let latest = latest.map_err(|_| read_timed_out())??;
         (scan.cell, scan.revision) = (cell, latest.revision);
+        if let Some(config) = context.cluster.routing_config() {
+            let renamed = config.former_sites.iter();
+            scan.former_sites =
+                renamed.map(|(from, to)| (from.to_string(), to.to_string())).collect();
+        }
         if let Ok(found) = until_done(|| self.scan_here(scan.clone())).await {
             return Ok(found);
         }

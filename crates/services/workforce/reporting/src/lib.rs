@@ -96,6 +96,7 @@ pub fn register(
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
 ) {
+    context.names_sites::<stored::Subscription>(|report, rename| rename.apply(&mut report.sites));
     install(context, registry, staff, placement);
 }
 

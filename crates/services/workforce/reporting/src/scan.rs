@@ -199,9 +199,10 @@ struct NameTest {
 }
 
 impl NameTest {
-    fn new(table: &FactTable<'_>, grouping: i32, allowed: &[String]) -> Self {
+    fn new(scan: &CellScan, table: &FactTable<'_>, grouping: i32, allowed: &[String]) -> Self {
         let is_allowed = |name: &str| allowed.iter().any(|entry| entry == name);
-        Self { grouping, is_allowed: table.names(grouping).into_iter().map(is_allowed).collect() }
+        let names = scan.names(table, grouping);
+        Self { grouping, is_allowed: names.into_iter().map(is_allowed).collect() }
     }
 
     fn passes(&self, table: &FactTable<'_>, row: usize) -> bool {
@@ -220,8 +221,10 @@ struct Selection<'a> {
 impl<'a> Selection<'a> {
     fn new(scan: &CellScan, table: &'a FactTable<'a>) -> Self {
         let filters = scan.filters.iter();
-        let filters = filters.map(|filter| NameTest::new(table, filter.property, &filter.names));
-        let limit = |grouping: ReportGrouping| NameTest::new(table, grouping.into(), &scan.sites);
+        let filters =
+            filters.map(|filter| NameTest::new(scan, table, filter.property, &filter.names));
+        let limit =
+            |grouping: ReportGrouping| NameTest::new(scan, table, grouping.into(), &scan.sites);
         let limits = || [ReportGrouping::Site, ReportGrouping::Region].map(limit);
         Self { table, filters: filters.collect(), sites: (!scan.sites.is_empty()).then(limits) }
     }
@@ -257,8 +260,8 @@ struct BlockGroups<'a> {
 }
 
 impl<'a> BlockGroups<'a> {
-    fn new(group_by: &[i32], table: &'a FactTable<'a>) -> Self {
-        let names = Vec::from_iter(group_by.iter().map(|by| (*by, table.names(*by))));
+    fn new(scan: &'a CellScan, table: &'a FactTable<'a>) -> Self {
+        let names = Vec::from_iter(scan.group_by.iter().map(|by| (*by, scan.names(table, *by))));
         let combinations =
             names.iter().map(|(_, names)| names.len()).fold(1, usize::saturating_mul);
         let known = vec![None; if combinations <= COMBINATIONS_MAX { combinations } else { 0 }];
@@ -301,6 +304,18 @@ impl CellScan {
         (found.rows).retain(|row| !found.is_too_large && self.is_wanted(row.position, &row.key));
         found.rows.sort_by(|a, b| a.order().cmp(&b.order()));
         Ok(found)
+    }
+
+    /// Returns a stored name as it is now. Only that of a site can have changed.
+    fn current<'a>(&'a self, grouping: i32, name: &'a str) -> &'a str {
+        let is_site =
+            [ReportGrouping::Site, ReportGrouping::Region].map(i32::from).contains(&grouping);
+        self.former_sites.get(name).filter(|_| is_site).map_or(name, String::as_str)
+    }
+
+    /// Returns a block's names for one grouping as they are now. Two of them can be equal.
+    fn names<'a>(&'a self, table: &FactTable<'a>, grouping: i32) -> Vec<&'a str> {
+        table.names(grouping).into_iter().map(|name| self.current(grouping, name)).collect()
     }
 
     pub(crate) fn is_wanted(&self, position: u64, key: &str) -> bool {
@@ -371,7 +386,8 @@ impl CellScan {
             Some(u64::from(day.day) * DAY_MS + u64::from(change.offset_ms))
         };
         while let Some(day) = days.next() {
-            let day = day?.value;
+            let mut day = day?.value;
+            day.site = self.current(ReportGrouping::Site.into(), &day.site).to_owned();
             if !self.selects(&Names::of_agent(&day)) {
                 continue;
             }
@@ -405,7 +421,7 @@ impl CellScan {
             let series = Series::of_block(&block.id);
             let table = block.unpack()?;
             let selection = Selection::new(self, &table);
-            let mut keys = BlockGroups::new(&self.group_by, &table);
+            let mut keys = BlockGroups::new(self, &table);
             for row in 0..table.count {
                 let Some(fact) = selection.fact(row) else { continue };
                 let number = keys.number(row, &mut groups);
@@ -479,7 +495,8 @@ impl CellScan {
                 let key = format!("{id}{INDEX_SEPARATOR}{}", fact.index);
                 if self.is_wanted(position, &key) {
                     let summed = count(series, &fact, true).to_row(position, &key);
-                    let names = table.names_of(row).0.map(str::to_owned).into();
+                    let names = (1..).zip(table.names_of(row).0);
+                    let names = names.map(|(by, name)| self.current(by, name).to_owned()).collect();
                     newest.insert((position, key), Row { fact: Some(fact), names, ..summed });
                 }
                 if newest.len() > limit {

@@ -155,9 +155,7 @@ impl Reporting {
         let last_ms = due.period_end_wall_ms.saturating_sub(1);
         let plan = settings.plan(last_ms, &owner, self.context.now_ms())?;
         let report = self.report(&plan, true).await?;
-        let mut nodes = context.cluster.nodes().into_iter();
-        let here = nodes.find(|node| node.name == context.node_name);
-        let url = format!("{}/reports", here.unwrap_or_default().public_url);
+        let url = format!("{}/reports", context.public_url());
         let text = export::text(&due.name, &plan, &report, &url);
         let subject = format!("{}: {}", due.name, plan.calendar.describe(&plan.period));
         let queued = QueuedReport {

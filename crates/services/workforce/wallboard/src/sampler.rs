@@ -104,6 +104,13 @@ impl Timer for Sampler {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        // Sampling serves the whole cell, and is no part of the request that happened to start it.
+        self.0.env.tracer.in_trace(None, self.sample_and_reschedule(group, due)).await
+    }
+}
+
+impl Sampler {
+    async fn sample_and_reschedule(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Sampling>::decode(due)?;
         let now_ms = self.0.env.clock.now_ms();
         // A sample that fails is not retried, and leaves a gap in the trend.

@@ -40,6 +40,10 @@ struct Workforce {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     service_kit::use_links!(registry, context.links, [coaching, forecasts, history]);
+    context.names_sites::<stored::SettingsRecord>(|record, rename| {
+        let templates = record.settings.iter_mut().flat_map(|settings| &mut settings.templates);
+        rename.apply(templates.flat_map(|template| &mut template.sites));
+    });
     serve(&Arc::new(Workforce { context: context.clone(), staff }), registry);
 }
 

@@ -10,13 +10,12 @@ use super::Release;
 use super::system::{copy, gzip, output, read, write};
 
 /// The repository files that are installed as examples.
-const EXAMPLES: [&str; 6] = [
+const EXAMPLES: [&str; 5] = [
     "deploy/alerts.yml",
     "deploy/dashboards/antiphon.json",
     "deploy/routing-minimal.toml",
     "deploy/routing.toml",
     "deploy/systemd/backup-directory.conf",
-    "deploy/systemd/port-443.conf",
 ];
 
 /// Where a package is installed.

@@ -10,7 +10,7 @@ use crate::tree::TextFile;
 
 /// The rules that can be waived, because they have legitimate exceptions that the lint cannot
 /// recognize.
-const WAIVABLE: &[&str] = &["sleep", "test-purity"];
+const WAIVABLE: &[&str] = &["dropped-error", "sleep", "test-purity"];
 
 struct Waiver {
     line: usize,

@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use config::{AnonymousConfig, RateLimitConfig};
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use platform::MemoryBudget;
 use ports::Caller;
 use proto_api::v1::{Refusal, Role};
 use requests::budget::{Budget, DAY, RefusalLog};
@@ -32,8 +33,9 @@ const HELD_SECONDS: u32 = 10;
 const FREE_BODY_KIB: usize = 16;
 /// Maximum size of the rest of the request bodies in progress from one network, in KiB.
 const BODIES_PER_NETWORK_KIB: u32 = 32 * 1024;
-/// Maximum size of the rest of the request bodies in progress from all networks, in KiB.
-const BODIES_KIB: u32 = 16 * BODIES_PER_NETWORK_KIB;
+/// Maximum size of the rest of the request bodies in progress from all networks, in KiB. It shrinks
+/// with the node's memory.
+const BODIES_KIB: usize = 16 * BODIES_PER_NETWORK_KIB as usize;
 /// What a write costs beyond its request, in bytes: its log entry's header and its receipt.
 const WRITE_OVERHEAD_BYTES: u64 = 128;
 /// What each visitor may add to their conversations beyond the budget for text, in bytes per day.
@@ -47,7 +49,8 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    fn new(config: &RateLimitConfig, streams_max: usize) -> Self {
+    fn new(config: &RateLimitConfig, streams_max: usize, memory: MemoryBudget) -> Self {
+        let bodies_kib = memory.scale(BODIES_KIB) as u32;
         let per_network = match config.per_address {
             0 => u32::MAX,
             rate => rate.saturating_mul(HELD_SECONDS),
@@ -55,7 +58,7 @@ impl Shares {
         Self {
             calls: Slots::new("calls in progress", per_network, STREAMS_MAX as u32),
             streams: Slots::new("streams", per_network, streams_max as u32),
-            bodies: Slots::new("KiB of requests in progress", BODIES_PER_NETWORK_KIB, BODIES_KIB),
+            bodies: Slots::new("KiB of requests in progress", BODIES_PER_NETWORK_KIB, bodies_kib),
         }
     }
 
@@ -92,14 +95,19 @@ pub(super) struct CustomerLimits {
 }
 
 impl CustomerLimits {
-    pub(super) fn new(edge: &Edge, rates: &RateLimitConfig, budgets: &AnonymousConfig) -> Self {
+    pub(super) fn new(
+        edge: &Edge,
+        rates: &RateLimitConfig,
+        budgets: &AnonymousConfig,
+        memory: MemoryBudget,
+    ) -> Self {
         let streams_max = edge.streams().limit();
         let text_bytes = u64::from(budgets.text_mib_per_day) << 20;
         let total_bytes = text_bytes * u64::from(budgets.total_factor);
         Self {
             // The last fifth of the node's streams is for verified customers and staff.
-            anonymous: Shares::new(rates, streams_max - streams_max / 5),
-            verified: Shares::new(rates, streams_max),
+            anonymous: Shares::new(rates, streams_max - streams_max / 5, memory),
+            verified: Shares::new(rates, streams_max, memory),
             text: Arc::new(TextBudgets {
                 networks: Budget::new("text", DAY, text_bytes, total_bytes),
                 replies: Budget::new("replies", DAY, REPLY_BYTES_PER_DAY, 0),
@@ -176,7 +184,13 @@ impl WriteBudget {
     #[cfg(test)]
     pub(crate) fn after_flood(edge: &Edge) -> Self {
         let budgets = AnonymousConfig { total_factor: 1, ..AnonymousConfig::default() };
-        let text = CustomerLimits::new(edge, &RateLimitConfig::default(), &budgets).text;
+        let text = CustomerLimits::new(
+            edge,
+            &RateLimitConfig::default(),
+            &budgets,
+            MemoryBudget::default(),
+        )
+        .text;
         text.networks.charge(None, u64::MAX).expect("the budget is unused");
         Self { text, network: Some([192, 0, 2, 1].into()), visitor: "ann".to_owned() }
     }
@@ -241,7 +255,7 @@ mod tests {
 
     #[tokio::test]
     async fn unfinished_requests_fill_only_the_buffers_of_their_own_network() {
-        let shares = Shares::new(&RateLimitConfig::default(), 10);
+        let shares = Shares::new(&RateLimitConfig::default(), 10, MemoryBudget::default());
         let mut stalled = Vec::new();
         while let Some(body) = stall(&shares, 1).await {
             stalled.push(body);
@@ -254,7 +268,7 @@ mod tests {
 
     #[test]
     fn stream_counts_against_its_network_until_its_response_is_dropped() {
-        let shares = Shares::new(&RateLimitConfig::default(), 16_000);
+        let shares = Shares::new(&RateLimitConfig::default(), 16_000, MemoryBudget::default());
         let take = |host: u8| shares.take(Some([192, 0, 2, host].into()), true).ok();
         let open = std::iter::from_fn(|| Some(holding(AxumBody::empty(), take(1)?)));
         let mut open = Vec::from_iter(open);

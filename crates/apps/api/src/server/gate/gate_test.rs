@@ -66,6 +66,7 @@ impl TestNode {
             changes: watch::Sender::new(0),
         });
         let access = AccessControl {
+            memory: platform::MemoryBudget::default(),
             authenticator: token.clone(),
             rate_limits: RateLimitConfig {
                 per_address: 2,

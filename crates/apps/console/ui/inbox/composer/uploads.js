@@ -33,6 +33,7 @@ export function dismissProblems(dismissed) {
 function problemText(name, error) {
   const keys = /** @type {const} */ ({
     size: "uploadSize",
+    proxy: "uploadProxy",
     type: "uploadType",
     empty: "uploadEmpty",
     disabled: "uploadDisabled",

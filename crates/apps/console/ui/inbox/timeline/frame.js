@@ -4,13 +4,13 @@
 // script and load no remote image until the reader asks. The console's page never has to allow inline styles.
 
 import { isImage } from "../../lib/attachments.js";
+import { SANDBOX, mailFrameUrl } from "../../lib/mail-frames.js";
 import { html, useEffect, useRef, useState } from "../../lib/preact.js";
 import { fetchSignedUrl } from "../../lib/ticket-files.js";
 import { t } from "../messages.js";
 
 /** @typedef {{hasHistory: boolean, hasRemoteImages: boolean}} Contents */
 
-const SANDBOX = "allow-same-origin allow-popups allow-popups-to-escape-sandbox";
 /** A height in viewport units would otherwise grow with the frame forever. */
 const HEIGHT_MAX_PX = 50_000;
 
@@ -81,6 +81,6 @@ export function MailFrame({ mail, showsRemoteImages, showsHistory, onShown }) {
     fit();
   }, [root, mail, showsHistory]);
   return html`<iframe ref=${frame} class="mail-frame" title=${t("mailBody")} sandbox=${SANDBOX} tabindex=${root ? 0 : -1}
-    src=${showsRemoteImages ? "/mail-frame/remote-images" : "/mail-frame"}
+    src=${mailFrameUrl(showsRemoteImages)}
     onLoad=${() => setRoot(frame.current?.contentDocument?.querySelector("main"))} />`;
 }

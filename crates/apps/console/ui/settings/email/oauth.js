@@ -89,10 +89,15 @@ function AppGuide({ values, change }) {
   const accepted = (/** @type {string} */ address) =>
     isLoopback ? address.replace(location.hostname, "localhost") : address;
   const link = isLoopback && html`<a class="btn small" href=${accepted(location.href)}>${t("openAtLocalhost")}</a>`;
+  // A site's own address ends with the site, so the provider should know the public one.
+  const publicUrl = connection.info.value?.publicUrl ?? "";
+  const isElsewhere = isAccepted && publicUrl.startsWith("https:") && publicUrl !== location.origin;
+  const publicLink = html`<a class="btn small" href=${publicUrl + location.pathname + location.search}>${t("openAtPublicAddress")}</a>`;
   return html`<div class="sample app-guide">
     <p><b>${t("registerApp")}</b></p>
     <p class="soft wrap">${t("registerAppText")}</p>
     ${!isAccepted && html`<div class="banner warn">${icon("triangle-alert")}<p class="grow wrap">${t("needsHttps")}</p>${link}</div>`}
+    ${isElsewhere && html`<div class="banner warn">${icon("triangle-alert")}<p class="grow wrap">${t("needsPublicAddress", { url: publicUrl })}</p>${publicLink}</div>`}
     <ol>${steps.map((step) => html`<li key=${step}>${t(step)}</li>`)}</ol>
     <p><a class="link row" href=${url} target="_blank" rel="noopener noreferrer">${t(`${provider}Console`)}${icon("external-link", "s")}</a></p>
     <p class="medium">${t("redirectUrl")}</p>

@@ -6,6 +6,7 @@ import { errorText } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toast } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
+import { loadPublicFile } from "../../lib/attachments.js";
 import { connection } from "../../lib/connection.js";
 import { useAction, useChange } from "../../lib/hooks.js";
 import { html, useEffect, useId, useRef, useState } from "../../lib/preact.js";
@@ -54,14 +55,20 @@ function PlayButton({ audioId }) {
   const [isPlaying, setPlaying] = useState(false);
   useEffect(() => {
     if (!isPlaying) return undefined;
-    const audio = new Audio(`${connection.url.peek()}/voice/prompts/${encodeURIComponent(audioId)}.wav`);
+    const audio = new Audio();
+    const stop = new AbortController();
     audio.onended = () => setPlaying(false);
-    audio.play().catch((error) => {
-      if (error.name === "AbortError") return;
-      setPlaying(false);
-      toast(t("playFailed"), "bad");
-    });
-    return () => audio.pause();
+    loadPublicFile(`/voice/prompts/${encodeURIComponent(audioId)}.wav`, stop.signal)
+      .then((src) => (src ? Object.assign(audio, { src }).play() : undefined))
+      .catch(() => {
+        if (stop.signal.aborted) return;
+        setPlaying(false);
+        toast(t("playFailed"), "bad");
+      });
+    return () => {
+      audio.pause();
+      stop.abort();
+    };
   }, [isPlaying, audioId]);
   return html`<button type="button" class="btn small" onClick=${() => setPlaying(!isPlaying)}>
     ${icon(isPlaying ? "pause" : "play")}${t(isPlaying ? "stop" : "play")}

@@ -3,8 +3,6 @@
 // Invariant: no file outside this folder imports one of its files statically, except the resume and contact pages
 // and `history/` and `call/`.
 
-// The conversation loads this on first use, when the node that served the page may be gone.
-import "../../lib/indicators.js";
 import "./alerts.js";
 import "./back.js";
 
@@ -18,3 +16,20 @@ export { Refresh } from "./refresh.js";
 export { SentFile } from "./sent-file.js";
 export { AttachButton, Tray } from "./tray.js";
 export { takeFiles } from "./uploads.js";
+
+/**
+ * Loads what the widget imports on first use, because the site that served the page may be gone by then. A part that
+ * fails to load is reported where it is used.
+ */
+export function loadOptionalParts() {
+  void Promise.allSettled([
+    import("../../components/rich-text.js"),
+    import("../../lib/indicators.js"),
+    import("../../survey/form.js"),
+    import("../call/index.js"),
+    import("../help/index.js"),
+    import("../history/index.js"),
+    import("../pre-chat/fields.js"),
+    import("./bot.js"),
+  ]);
+}

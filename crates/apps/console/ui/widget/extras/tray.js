@@ -15,6 +15,7 @@ import { addFiles, isUploading, obstacle, removeFile, startUpload } from "./uplo
 
 const PROBLEMS = /** @type {const} */ ({
   size: "uploadSize",
+  proxy: "uploadProxy",
   type: "uploadType",
   empty: "uploadEmpty",
   disabled: "uploadDisabled",

@@ -20,8 +20,9 @@ function Preview() {
   </main>`;
 }
 
-addEventListener("message", ({ origin, source, data }) => {
-  if (origin !== location.origin || source !== parent || data?.type !== "preview") return;
+// Only the cluster's own pages may frame this one. After a failover, the parent has another origin.
+addEventListener("message", ({ source, data }) => {
+  if (source !== parent || data?.type !== "preview") return;
   options.value = { language: data.language, theme: data.theme };
   widget.value = /** @type {widget.GetWidgetResponse} */ ({
     appearance: data.appearance,
@@ -40,4 +41,4 @@ preChat.value = fields;
 await startTranslation(["widget"], hostLanguages);
 effect(applyAppearance);
 render(html`<${Preview} />`, document.body);
-parent.postMessage({ type: "preview" }, location.origin);
+parent.postMessage({ type: "preview" }, "*");

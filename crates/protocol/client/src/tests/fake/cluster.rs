@@ -41,6 +41,7 @@ methods! {
     drop_spooled_message(DropSpooledMessageRequest) -> DropSpooledMessageResponse;
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     replace_site(ReplaceSiteRequest) -> ReplaceSiteResponse;
+    retire_site(RetireSiteRequest) -> RetireSiteResponse;
     abandon_cell(AbandonCellRequest) -> AbandonCellResponse;
     drain(DrainRequest) -> DrainResponse;
     start_drill(StartDrillRequest) -> StartDrillResponse;

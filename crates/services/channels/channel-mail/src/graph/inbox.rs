@@ -185,6 +185,7 @@ impl Inbox {
         while let Some(id) = self.unmarked.1.last() {
             let request = graph.request(Method::PATCH, graph.url(&["messages", id])).await?;
             let request = request.json(&json!({"isRead": true}));
+            // tidy: allow(dropped-error) the mailbox may be read-only
             graph.call(request).await?.ok();
             self.unmarked.1.pop();
         }
@@ -205,7 +206,7 @@ impl Inbox {
             match graph.content(id, graph.identity.mail_bytes_max).await {
                 Ok(Ok((raw, size_bytes))) => {
                     batch_bytes += raw.len();
-                    events.extend(graph.event(id, raw, size_bytes).await);
+                    events.push(graph.event(id, raw, size_bytes).await);
                 }
                 Ok(Err(failed)) if failed.code == "ErrorItemNotFound" => {}
                 // The next poll starts with this mail.
@@ -297,16 +298,16 @@ impl Graph {
         }
     }
 
-    async fn event(&self, id: &str, raw: Bytes, size_bytes: usize) -> Option<Event> {
+    async fn event(&self, id: &str, raw: Bytes, size_bytes: usize) -> Event {
         let reference = URL_SAFE_NO_PAD.encode(id);
         let mut event = parse(&self.env, &self.identity, raw, size_bytes).await;
         match &mut event {
-            Some(Event::Message(message)) => {
+            Event::Message(message) => {
                 // Exchange builds the MIME for each request, so its bytes can differ.
                 message.provider_id = digest(&[id.as_bytes()]);
                 message.files_reference = reference;
             }
-            Some(Event::Suspended(suspended)) => suspended.reference = reference,
+            Event::Suspended(suspended) => suspended.reference = reference,
             _ => {}
         }
         event

@@ -47,7 +47,9 @@ impl Graph {
         if let Err(error) = self.attach_all(id, &files).await {
             // The next attempt creates its own draft.
             let delete = self.request(Method::DELETE, self.url(&["messages", id])).await?;
-            self.call(delete).await.ok();
+            if !matches!(self.call(delete).await, Ok(Ok(_))) {
+                tracing::info!("failed to delete the draft of a mail that was not sent");
+            }
             return Err(error);
         }
         let request = self.request(Method::POST, self.url(&["messages", id, "send"])).await?;

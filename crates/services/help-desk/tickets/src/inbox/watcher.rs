@@ -66,7 +66,7 @@ pub(super) async fn run(inbox: Arc<Inbox>) {
     };
     while !watcher.stop_if_idle() {
         // Only a corrupt record fails a tick, and the RPCs that read it report that.
-        watcher.tick().ok();
+        service.context.tolerate("update the inboxes", watcher.tick());
         tokio::select! {
             biased;
             () = service.context.stop.cancelled() => return,
@@ -78,7 +78,7 @@ pub(super) async fn run(inbox: Arc<Inbox>) {
 /// Syncs a live chat until it is dropped. A sync that fails is made up for by the next one.
 async fn sync_chat(service: Shared, conversation_id: String) {
     loop {
-        service.sync(&conversation_id).await.ok();
+        service.context.tolerate("sync a live chat", service.sync(&conversation_id).await);
         sleep(CHAT_SYNC_PAUSE).await;
     }
 }

@@ -206,7 +206,10 @@ impl Service {
         }
         if !expired.is_empty() {
             // After a failure, the next message tries again.
-            self.remove_devices(&profile.user, &expired).await.ok();
+            self.context.tolerate(
+                "remove expired devices",
+                self.remove_devices(&profile.user, &expired).await,
+            );
         }
         Ok(outcomes)
     }

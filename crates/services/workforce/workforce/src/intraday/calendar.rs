@@ -120,13 +120,10 @@ impl Workforce {
         Ok(entries)
     }
 
-    /// Returns a feed's URL, preferably at this site. It is only a path if no node has a public URL.
+    /// Returns a feed's URL.
     fn feed_url(&self, feed_id: &str) -> Option<String> {
-        let nodes = self.context.cluster.nodes();
         let key_id = self.context.keyring.active();
-        let public = nodes.iter().filter(|node| !node.public_url.is_empty());
-        let node = public.min_by_key(|node| node.site != self.context.site);
-        let origin = node.map_or("", |node| node.public_url.trim_end_matches('/'));
+        let origin = self.context.public_url();
         let key = self.context.signing_key(key_id, PURPOSE)?;
         let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&key, feed_id.as_bytes()));
         Some(format!("{origin}/calendar/{feed_id}.{key_id}.{tag}.ics"))

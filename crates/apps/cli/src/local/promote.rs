@@ -1,0 +1,104 @@
+//! `antiphon site promote`: makes the second of two sites the cluster, after the first was lost.
+//!
+//! It is `antiphon recover` with a check that the first site is gone, on a node that may be running.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
+use platform::Env;
+use platform::real::Threads;
+use server::TwoSites;
+use tokio::time::timeout;
+
+use super::pause::Pause;
+use super::recover::Plan;
+use super::settings;
+use crate::args::RecoverArgs;
+
+/// How long a running node may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Promotes the copy on this machine. Changes nothing until the operator has accepted the loss.
+pub fn promote(args: &RecoverArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let mut node = args.node.clone();
+    // That is where `antiphon start` keeps the configuration.
+    let started_in = node.data.as_deref().unwrap_or(super::service::CONFIG_DIR);
+    let saved = Path::new(started_in).join("antiphon.toml");
+    node.config = node.config.or(saved.exists().then_some(saved));
+    let layered = settings::load_to_run(&node)?;
+    let config = &layered.config;
+    let dir = Path::new(&config.node.data_dir);
+    become_owner(dir)?;
+    let production = server::production(Threads::default())?;
+    let env = production.env();
+    super::check_data_format(&production, dir)?;
+    let (lost, is_archive_complete) = production.block_on(lost_site(&env, dir))?;
+
+    let pause = Pause::request(dir).map_err(|error| CliError::unwritable(dir, &error))?;
+    let stopping = async { timeout(STOP_TIMEOUT, server::wait_until_stopped(&env, dir)).await };
+    let was_running = production.block_on(stopping).map_err(|_| {
+        CliError::new("the node did not stop").with_hint("stop it, and run the same command")
+    })?;
+    let plan = production.block_on(Plan::show(args, config, &env))?;
+    if !is_archive_complete {
+        outln!("archived conversations: some were not copied yet, and are lost");
+    }
+    if !args.accept_data_loss {
+        let question = format!("Accept this loss, and permanently give up site {lost}?");
+        terminal.confirm(&question, false).map_err(|unconfirmed| {
+            let hint = "the same command with --accept-data-loss; nothing was changed";
+            unconfirmed.with_exit(Exit::Refused).with_hint(hint)
+        })?;
+        // The operator may have taken a while.
+        production.block_on(lost_site(&env, dir))?;
+    }
+    let recovered = production.block_on(plan.execute(args, config, &env))?;
+    drop(pause);
+
+    let state = if was_running { "is starting again" } else { "serves once you start it" };
+    eprintln!("promoted site {}: node {} {state}", config.site.name, recovered.plan.node);
+    eprintln!(
+        "next, take the servers of {lost} out of DNS; they stop by themselves if they return"
+    );
+    eprintln!(
+        "then add a new server with `antiphon site add`, or run `antiphon site retire {lost}`"
+    );
+    Ok(Exit::Ok)
+}
+
+/// Returns the first site if it is unreachable, and whether the copy has its whole archive.
+async fn lost_site(env: &Env, dir: &Path) -> Result<(String, bool), CliError> {
+    let known = TwoSites::load(env, dir).await?;
+    let refused = |message: String| CliError::new(message).with_exit(Exit::Refused);
+    let Some(voter) = known.voter else {
+        let message = "this node does not hold the copy of a cluster with two sites";
+        return Err(refused(message.to_owned()).with_reason("NOT_A_COPY").with_hint(
+            "the same command on the node that antiphon status names; three sites fail over by themselves",
+        ));
+    };
+    if voter.is_reachable(env).await {
+        let site = &voter.site;
+        let message = format!("site {site} is still running at {}", voter.address);
+        let hint = format!("antiphon site retire {site}, which hands over without any loss");
+        return Err(refused(message).with_reason("SITE_REACHABLE").with_hint(hint));
+    }
+    Ok((voter.site, known.is_archive_complete))
+}
+
+/// Runs this command again as the owner of `dir`, if root has started it. The node could not read
+/// files that root has written.
+#[allow(clippy::disallowed_methods, reason = "the CLI may read its arguments")]
+fn become_owner(dir: &Path) -> Result<(), CliError> {
+    let owner = std::fs::metadata(dir).map_err(|error| CliError::unreadable(dir, &error))?;
+    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
+        return Ok(());
+    }
+    let mut command = std::process::Command::new(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1)).uid(owner.uid()).gid(owner.gid());
+    let error = command.exec();
+    Err(CliError::new(format!("cannot run as the owner of {}: {error}", dir.display())))
+}

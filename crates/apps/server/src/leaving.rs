@@ -1,0 +1,70 @@
+//! Stops a node that no longer belongs to its cluster or must take a new site ID, and finds the
+//! settings that keep a site from being retired.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bootstrap::{NodeError, site_names, two_sites};
+use platform::Env;
+use proto_api::v1::Refusal;
+use service_kit::Snapshot;
+use types::ids::NodeId;
+
+use crate::start::RunningNode;
+
+/// Spawns the task that fails the node once it has been removed, its site was renamed, or the
+/// other site was promoted.
+pub(crate) fn spawn(env: &Env, dir: PathBuf, running: &Arc<RunningNode>) {
+    let node = running.clone();
+    let promoted = two_sites::watch(
+        env.clone(),
+        dir.clone(),
+        NodeId(node.identity.node_id),
+        node.cluster.watch_control(),
+        node.cells.clone(),
+        node.forwarder.clone(),
+    );
+    let site = node.identity.site.clone();
+    let renamed = site_names::watch(env.clone(), dir.clone(), site, node.cluster.watch_control());
+    let watcher = async move {
+        let error = tokio::select! {
+            biased;
+            () = node.stop.token().cancelled() => return,
+            () = node.host.directory().wait_for_own_removal(node.identity.node_id) => {
+                removal(&node, dir.display().to_string())
+            }
+            error = promoted => error,
+            error = renamed => error,
+        };
+        tracing::warn!(at_node = node.identity.node_name, %error, "the node must stop");
+        node.failure.send_replace(Some(Arc::new(error)));
+    };
+    env.edge.spawn("removal watcher", watcher).detach();
+}
+
+fn removal(node: &RunningNode, dir: String) -> NodeError {
+    let state = node.cluster.control();
+    let own = state.nodes.get(&NodeId(node.identity.node_id));
+    // A node that was down knows only that it was removed.
+    let retired = own
+        .map(|own| &own.site)
+        .filter(|site| state.sites.get(site).is_none_or(|record| record.retiring_to.is_some()));
+    let cause = retired.map(|site| format!(", because site {site} was retired"));
+    NodeError::Removed { cause: cause.unwrap_or_default(), dir }
+}
+
+/// See [`control_plane::SiteUses`].
+pub(crate) fn site_uses(
+    control: records::Records,
+    site: &str,
+    nodes: &[String],
+) -> Result<Vec<String>, Refusal> {
+    let control = Snapshot(control);
+    let uses = [
+        backup::uses_of_nodes(&control, nodes)?,
+        auth::uses_of_site(&control, site)?,
+        voice::uses_of_site(&control, site)?,
+        hotline::uses_of_site(&control, site)?,
+    ];
+    Ok(uses.concat())
+}
