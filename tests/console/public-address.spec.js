@@ -128,3 +128,16 @@ for (const [fault, how] of Object.entries({ kill: "refuses connections", freeze:
     }
   });
 }
+
+test("single sign-on moves to a site to which the provider can send the user back", async ({ page, cluster }) => {
+  await page.route(`${cluster.url}/**/GetConsoleInfo`, async (route) => {
+    const info = await cluster.api("ConsoleService/GetConsoleInfo");
+    await route.fulfill({ json: { ...info, ssoEnabled: true } });
+  });
+  await page.goto(`${cluster.url}/inbox`);
+  const button = page.getByRole("button", { name: /single sign-on/i });
+  await button.waitFor();
+  await page.route(`${cluster.url}/**`, (route) => route.abort());
+  await button.click();
+  await expect(page).toHaveURL((url) => url.origin !== cluster.url && url.pathname === "/inbox");
+});

@@ -101,11 +101,15 @@ test("a team room pages through history, keeps drafts, and never posts twice", a
   await expect(log(page)).toContainText("Is anyone free?");
 
   // The post is stored, but the page receives an error and cannot see the room.
-  const failure = { status: 500, json: { code: "internal", reason: "INTERNAL", message: "injected fault" } };
+  const json = { code: "internal", reason: "INTERNAL", message: "injected fault" };
+  const headers = { "x-request-id": "5be1c2a07d93f648", "access-control-expose-headers": "x-request-id" };
+  const failure = { status: 500, headers, json };
   await page.route("**/ListTeamMessages", (route) => route.fulfill(failure));
   await page.route("**/PostTeamMessage", (route) => route.fetch().then(() => route.fulfill(failure)), { times: 1 });
   await composer(page).press("Enter");
-  await expect(page.getByRole("alert").filter({ hasText: /^Injected fault$/ })).toBeVisible();
+  const banner = page.getByRole("alert").filter({ hasText: /^Injected fault/ });
+  await banner.getByText("Technical details").click();
+  await expect(banner.getByText("Call ID: 5be1c2a07d93f648")).toBeVisible();
   await expect(log(page).getByRole("alert")).toContainText("Not sent.");
   await expectAccessible(page, "team-failed");
   const retried = page.waitForResponse("**/PostTeamMessage");

@@ -574,3 +574,20 @@ test("text has AA contrast with every accent color", () => {
   }
   expect(failures).toEqual([]);
 });
+
+test("the page can neither read nor set the help center's signed-in customer", async ({ page, cluster, team }) => {
+  const key = `widget.${team.account}.identity`;
+  const copyKey = `antiphon.widget.@${team.account}`;
+  await page.goto(`${cluster.url}/sign-in`);
+  await page.evaluate((key) => sessionStorage.setItem(`antiphon.${key}`, '"secret"'), key);
+  const widget = await openWidget(page, cluster, team.account);
+  const copy = () => page.evaluate((copyKey) => sessionStorage.getItem(copyKey), copyKey);
+  await expect.poll(copy).toContain(".open");
+  expect(await copy()).not.toContain("secret");
+
+  const forged = JSON.stringify({ origin: "https://other.example", logoutMs: 0, entries: { [key]: "forged" } });
+  await page.evaluate(([copyKey, forged]) => sessionStorage.setItem(copyKey, forged), [copyKey, forged]);
+  await page.reload();
+  const launcher = widget.locator(".launcher");
+  expect(await launcher.evaluate((_, key) => sessionStorage.getItem(`antiphon.${key}`), key)).toBe('"secret"');
+});

@@ -22,6 +22,7 @@ import { send, widgetOf, transcript as widgetTranscript } from "../support/widge
 const { WORK, OPERATOR_PASSWORD, MAIL_ADDRESS, MAIL_PORT } = process.env;
 const CUSTOMER = fileURLToPath(new URL("../../interop/first-day/customer.py", import.meta.url));
 const PUBLIC_URL = "https://support.example.com";
+const FIRST_SERVER = "192.0.2.10";
 const TWILIO_TOKEN = "the auth token";
 const RECOVERY_MS_MAX = 10_000;
 const SLOW = { timeout: 90_000 };
@@ -138,6 +139,13 @@ async function exchange(desk, widget, label) {
   await expect(transcript(desk)).toContainText(`customer ${label}`, SLOW);
 }
 
+/** Returns the IP address of the server that takes a page's next chat message. */
+async function serverOfNextMessage(page) {
+  const isMessage = (response) => response.request().method() === "POST" && /\/(Send|Reply\w*)$/.test(response.url());
+  const response = await page.waitForResponse(isMessage);
+  return (await response.serverAddr()).ipAddress.replace("::ffff:", "");
+}
+
 /** Returns how long a function took in milliseconds, and prints that. */
 async function measure(what, action) {
   const started = performance.now();
@@ -157,7 +165,7 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
   await test.step("one server gathers data, and hands out addresses", async () => {
     const started = await operator("follow", "Start with one server");
     await createAdmin(desk, started.match(/https:\/\/support\.example\.com\/setup#\S+/)[0]);
-    await operator("back up");
+    await operator("back up to a directory");
     const { token } = await apiClient(PUBLIC_URL)("AuthService/SignIn", { name: "ada", password: OPERATOR_PASSWORD });
     const { webhook, embedCode } = await connectChannels(apiClient(PUBLIC_URL, token));
     office.pages.set("/day-one", embedCode);
@@ -176,14 +184,17 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
   await test.step("it grows, and both pages stay open", async () => {
     const output = await operator("follow", "9. Update your website");
     office.pages.set("/grown", embedCodeIn(output));
+    await operator("back up to a bucket");
     await exchange(desk, widget, 2);
     held.laterInvitation = (await cli("antiphon user invite li@x.test")).match(/https:\S+\/welcome#\S+/)[0];
     expect(await callWebhook(held.webhook, { MessageSid: "SM1", MessageStatus: "sent" })).toBe(200);
   });
 
   await test.step("open pages recover while DNS names only the lost site", async () => {
-    await operator("publish", "support.example.com. IN A 192.0.2.10");
+    await operator("publish", `support.example.com. IN A ${FIRST_SERVER}`);
+    const servers = [desk, widget.owner().page()].map(serverOfNextMessage);
     await exchange(desk, widget, 3);
+    expect(await Promise.all(servers)).toEqual([FIRST_SERVER, FIRST_SERVER]);
     await operator("destroy", "fra");
     const recoveryMs = await measure("The first exchange after the loss", () => exchange(desk, widget, 4));
     expect.soft(recoveryMs).toBeLessThanOrEqual(RECOVERY_MS_MAX);
@@ -205,7 +216,7 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
     await acceptOffer(desk);
     await exchange(desk, widgetOf(visitor), 6);
     await desk.getByRole("button", { name: /^Status:/ }).click();
-    await desk.getByRole("menuitemradio", { name: "Break" }).first().click();
+    await desk.getByRole("menuitemradio", { name: "Lunch" }).click();
     await answerMail(desk, "Late checkout", "Until two is fine.");
   });
 
@@ -228,7 +239,7 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
     expect((await promisify(execFile)("curl", ["--silent", "--fail", held.file])).stdout).toBe("Three nights");
     expect(await sendSms(held.webhook, "+15550102", "Is the pool open?")).toBe(200);
     const widget = await startChat(await later.newPage({ locale: "en-US" }), "/day-one", "The old code works");
-    await expect(widgetTranscript(widget)).toContainText("The old code works");
+    await expect(widgetTranscript(widget)).toContainText(/The old code works\s*Delivered/);
     await openView(desk, "Unassigned");
     await expect(desk.getByRole("link").filter({ hasText: "Is the pool open?" })).toBeVisible(SLOW);
     await later.close();
@@ -236,7 +247,9 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
 
   await test.step("nothing refers to the site once it is retired", async () => {
     await operator("follow", "If the site will not return");
-    const output = await cli("antiphon site list; antiphon routing show; antiphon channel widget embed website");
+    const output = await cli(`
+      antiphon status; antiphon site list; antiphon routing show; antiphon cluster address
+      antiphon channel widget embed website; antiphon context list`);
     expect(output).not.toMatch(/\bfra\b/);
     await openView(desk, "All, with resolved");
     await openRow(desk, "Extra night");

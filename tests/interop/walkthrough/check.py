@@ -153,6 +153,8 @@ class Guides(unittest.TestCase):
         operator, page, single_node = self.operator, self.page, Page("single-node.md")
         operator.internet.start_pebble()
         operator.internet.start_mail()
+        operator.internet.start_s3()
+        backups = page.section("Schedule backups")
         page.blocks = page.take("If the site will not return")
         growth = [block for block in page.blocks if block[0][0].isdigit()]
         self.assertLessEqual(count_steps(growth), GROWTH_STEPS_MAX)
@@ -161,7 +163,8 @@ class Guides(unittest.TestCase):
         self.tell_story(
             {
                 "follow": lambda last_heading: operator.follow(page.take(last_heading)),
-                "back up": lambda: operator.follow(single_node.section("Back it up")),
+                "back up to a directory": lambda: operator.follow(single_node.section("Back it up")),
+                "back up to a bucket": lambda: operator.follow(backups),
                 "shell": operator.shell,
                 "publish": operator.internet.publish,
                 "destroy": operator.destroy,

@@ -1,4 +1,4 @@
-//! The `antiphon` commands that call the APIs of the service crates.
+//! The `antiphon` commands that only call APIs, mostly those of the service crates.
 //!
 //! A command belongs here only if operators script it, or if it reads or writes files. `antiphon api`
 //! and `antiphon settings` cover the rest of the API.
@@ -27,6 +27,7 @@ mod knowledge;
 mod report;
 mod retention;
 mod secret;
+mod spool;
 mod user;
 mod voice;
 mod webhook;
@@ -69,8 +70,8 @@ sections! {
         import::COMMAND,
         export::COMMAND,
     ];
-    /// The subcommand of `antiphon cluster` for the cluster key.
-    Key: [key::COMMAND];
+    /// The subcommands of `antiphon cluster` for the cluster key and the spool.
+    Cluster: [key::COMMAND, spool::COMMAND];
     /// The subcommands of `antiphon backup` that always call a cluster.
     Backups: [backup::CONFIGURE, backup::CREATE, backup::ROTATE_KEY, backup::RESUME];
     /// The subcommand of `antiphon conversation` for its files.

@@ -22,7 +22,7 @@ use cli_core::OutputFormat;
 use cli_core::api::ApiArgs;
 use cli_core::api::settings::SettingsCommand;
 use cli_core::args::{ConnectionArgs, parse_duration};
-use cli_services::{Attachments, Key, Parsed, Services};
+use cli_services::{Attachments, Cluster, Parsed, Services};
 
 pub use self::backup::{
     BackupArgs, BackupCommand, BootstrapSecretArgs, RestoreArgs, SecretFormat, SourceArgs,
@@ -32,8 +32,8 @@ pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSign
 pub use cluster::{
     AddressArgs, AddressCommand, CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand,
     DrillEndArgs, DrillSiteArgs, LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand,
-    NodeRemoveArgs, NodesArgs, ProfileArgs, ProfileCommand, ResumeArgs, SiteAddArgs, SiteCommand, SiteRenameArgs,
-    SiteReplaceArgs, SiteRetireArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
+    NodeRemoveArgs, NodesArgs, ProfileArgs, ProfileCommand, ResumeArgs, SiteAddArgs, SiteCommand,
+    SiteRenameArgs, SiteReplaceArgs, SiteRetireArgs, SitesArgs,
 };
 pub use keys::{AdminTokenArgs, JoinTokenArgs, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
@@ -183,9 +183,7 @@ pub enum ClusterCommand {
     /// Change the timing profile, which sets how quickly a failed leader is replaced.
     Profile(ProfileArgs),
     #[command(flatten)]
-    Key(Parsed<Key>),
-    /// List and delete customer messages that nodes stored while their site was isolated.
-    Spool(SpoolArgs),
+    Services(Parsed<Cluster>),
     /// Manage which sites hold the Raft voters of each cell.
     Layout(LayoutArgs),
     /// Run a failover drill and measure its impact.

@@ -38,7 +38,6 @@ mod replay;
 mod routing;
 mod shift;
 mod site;
-mod spool;
 mod status;
 mod support_bundle;
 mod upgrade;
@@ -198,13 +197,12 @@ async fn run_cluster_command(
 ) -> Result<Exit, CliError> {
     match command {
         ClusterCommand::Address(args) => address::run(args).await,
-        ClusterCommand::Spool(args) => spool::run(args, terminal).await,
         ClusterCommand::Layout(args) => layout::run(args, terminal).await,
         ClusterCommand::Drill(args) => drill::run(args, terminal).await,
         ClusterCommand::Cell(args) => cell::run(args, terminal).await,
         ClusterCommand::Profile(args) => profile::run(args.command).await,
         ClusterCommand::Upgrade(args) => upgrade::run(args.command, terminal).await,
-        ClusterCommand::Key(command) => command.run().await,
+        ClusterCommand::Services(command) => command.run().await,
         ClusterCommand::BootstrapSecret(_) => Err(not_a_client()),
     }
 }

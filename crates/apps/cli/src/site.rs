@@ -70,7 +70,8 @@ async fn retire(args: SiteRetireArgs, terminal: Terminal) -> Result<Exit, CliErr
     match conn.output {
         OutputFormat::Json => json::print("RetireSiteResponse", &retired)?,
         OutputFormat::Table => {
-            eprintln!("retired {site}; take its servers out of DNS, and erase their disks");
+            eprintln!("retired {site}; take its servers out of DNS");
+            eprintln!("erase their disks once `antiphon status` reports no problem");
             eprintln!("the widget's embed code still names it: antiphon channel widget embed");
         }
     }

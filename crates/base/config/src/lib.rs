@@ -40,7 +40,9 @@ use std::net::{AddrParseError, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-pub use address::{certifiable_host, host_and_port, is_loopback_address, parse_origin, parse_root_origin};
+pub use address::{
+    certifiable_host, host_and_port, is_loopback_address, parse_origin, parse_root_origin,
+};
 pub use check::{ConfigProblem, is_origin};
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};

@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use platform::Env;
+use platform::trace::{self, SpanKind};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::sync::OnceCell;
@@ -98,6 +99,31 @@ pub async fn tls_config(env: &Env, key: &str, ca_file: &str) -> io::Result<rustl
         .map_err(io::Error::other)?
         .with_root_certificates(roots)
         .with_no_client_auth())
+}
+
+/// Sends a request. In traced work, the wait for the response's head is a span named `span_name`.
+/// The span has no URL, which can hold a credential.
+///
+/// # Errors
+/// Fails if no response arrives.
+pub async fn send(
+    span_name: &str,
+    request: reqwest::RequestBuilder,
+) -> reqwest::Result<reqwest::Response> {
+    let span = trace::start_child(span_name, SpanKind::Client);
+    let result = request.send().await;
+    if let Some(mut span) = span {
+        match result.as_ref().map(reqwest::Response::status) {
+            Ok(status) => {
+                span.set_number("http.response.status_code", status.as_u16().into());
+                if !status.is_success() {
+                    span.set_error("refused");
+                }
+            }
+            Err(_) => span.set_error("unavailable"),
+        }
+    }
+    result
 }
 
 /// Reads a response body of at most `bytes_max` bytes.

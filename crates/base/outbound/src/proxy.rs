@@ -118,8 +118,8 @@ impl Proxy {
         let url = Url::parse(&text).ok().filter(|url| url.scheme() == "http" && is_plain(url));
         let Some(url) = url else {
             let message = format!(
-                "{} or ALL_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT, with a \
-                 percent-encoded password",
+                "{} must have the form http://[USER:PASSWORD@]HOST:PORT, with a percent-encoded \
+                 password",
                 scheme.variable()
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));

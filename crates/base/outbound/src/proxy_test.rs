@@ -153,6 +153,19 @@ async fn name_that_only_the_proxy_resolves_is_refused_by_default() {
 }
 
 #[tokio::test]
+async fn process_that_reaches_a_relay_first_cannot_take_over_its_port() {
+    let proxy = Fixture::start(200, true).await;
+    let guard = Guard::new(&proxy.env, AddressPolicy::Public);
+    let name = crate::relay::Target::encode(&"http://outside.test/".parse().unwrap());
+    let relay = guard.addresses_of(&name).await.unwrap()[0];
+    let mut intruder = Tcp.dial(&relay.to_string()).await.unwrap();
+    intruder.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    intruder.flush().await.unwrap();
+    intruder.read_to_string(&mut String::new()).await.unwrap();
+    assert!(Tcp.listen(relay).await.is_err());
+}
+
+#[tokio::test]
 async fn errors_name_the_proxy() {
     for (status, expected) in [
         (407, "needs a valid user and password in HTTPS_PROXY (407)"),

@@ -14,6 +14,7 @@ use platform::real::Tcp;
 use platform::{BoxConn, Listener, Network as _};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use url::{Host, Url};
 
 use crate::address_guard::{AddressError, AddressPolicy, Guard};
@@ -29,7 +30,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The server of a proxied request.
-struct Target {
+pub(crate) struct Target {
     scheme: Scheme,
     /// `host:port`.
     address: String,
@@ -41,7 +42,7 @@ impl Target {
     }
 
     /// Returns the host name that stands for the server of `url`.
-    fn encode(url: &Url) -> String {
+    pub(crate) fn encode(url: &Url) -> String {
         let origin = url.origin().ascii_serialization();
         let hex = origin.bytes().fold(String::new(), |mut hex, byte| {
             let _ = write!(hex, "{byte:02x}");
@@ -109,10 +110,19 @@ impl Guard {
         } else {
             self.connect(target.scheme, &target.address).await?
         };
-        let listener = Tcp.listen((Ipv4Addr::LOCALHOST, 0).into()).await?;
+        let mut listener = Tcp.listen((Ipv4Addr::LOCALHOST, 0).into()).await?;
         let address = listener.local_addr()?;
         let task = async move {
-            if let Err(error) = copy(listener, far, target.scheme).await {
+            let deadline = Instant::now() + ACCEPT_TIMEOUT;
+            let accepted = timeout_at(deadline, accept(&mut *listener, target.scheme)).await;
+            // Another process can connect first. It must not then get the port, and with it the
+            // client's request and the proxy's password.
+            let hold_port = async move {
+                sleep_until(deadline).await;
+                drop(listener);
+            };
+            let relay = async move { copy(accepted??, far).await };
+            if let ((), Err(error)) = futures::future::join(hold_port, relay).await {
                 tracing::debug!(%error, "a connection through the proxy has ended");
             }
         };
@@ -120,7 +130,8 @@ impl Guard {
         Ok(address)
     }
 
-    async fn addresses_of(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+    /// Answers the client's question for the addresses of a host name.
+    pub(crate) async fn addresses_of(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         if let Some(target) = Target::decode(name) {
             // Some libraries leave the cause out of their errors.
             let warn = |error: &io::Error| {
@@ -148,22 +159,23 @@ impl Resolve for Guard {
     }
 }
 
-/// Joins the first connection of `listener` with `far`, until one of them ends.
-async fn copy(mut listener: Box<dyn Listener>, mut far: BoxConn, scheme: Scheme) -> io::Result<()> {
-    let accepting = async move {
-        let (mut near, _) = listener.accept().await?;
-        if scheme == Scheme::Https {
-            // The client asks for the tunnel that is already open.
-            let mut last_bytes = 0;
-            while last_bytes != u32::from_be_bytes(*b"\r\n\r\n") {
-                last_bytes = (last_bytes << 8) | u32::from(near.read_u8().await?);
-            }
-            near.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
-            near.flush().await?;
+/// Returns the first connection of `listener`, once it is ready for the server's bytes.
+async fn accept(listener: &mut dyn Listener, scheme: Scheme) -> io::Result<BoxConn> {
+    let (mut near, _) = listener.accept().await?;
+    if scheme == Scheme::Https {
+        // The client asks for the tunnel that is already open.
+        let mut last_bytes = 0;
+        while last_bytes != u32::from_be_bytes(*b"\r\n\r\n") {
+            last_bytes = (last_bytes << 8) | u32::from(near.read_u8().await?);
         }
-        io::Result::Ok(near)
-    };
-    let mut near = tokio::time::timeout(ACCEPT_TIMEOUT, accepting).await??;
+        near.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+        near.flush().await?;
+    }
+    Ok(near)
+}
+
+/// Joins two connections, until one of them ends.
+async fn copy(mut near: BoxConn, mut far: BoxConn) -> io::Result<()> {
     let (mut from_near, mut to_near) = tokio::io::split(&mut near);
     let (mut from_far, mut to_far) = tokio::io::split(&mut far);
     // An HTTP client never closes only one direction, and a proxy may never close the other.

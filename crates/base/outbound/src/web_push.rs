@@ -197,7 +197,7 @@ impl Sender {
             // Android holds back other messages while the screen is off.
             .header("urgency", "high")
             .body(body);
-        match request.send().await {
+        match crate::http::send("provider push", request).await {
             Ok(response) => Outcome::of(response.status().as_u16()),
             Err(error) => Outcome::Unavailable(root_cause(&error.without_url())),
         }

@@ -5,9 +5,9 @@ use std::fmt;
 /// The values of the proxy variables. An empty value means that the variable is not set.
 #[derive(Clone, Default)]
 pub struct ProxySettings {
-    /// The proxy for plain HTTP: `http_proxy`, or else `all_proxy`.
+    /// The proxy for plain HTTP: `http_proxy`.
     pub http: String,
-    /// The proxy for everything else: `https_proxy`, or else `all_proxy`.
+    /// The proxy for everything else: `https_proxy`.
     pub https: String,
     /// The hosts that are reached directly: `no_proxy`.
     pub no_proxy: String,
@@ -17,17 +17,18 @@ pub struct ProxySettings {
 
 impl ProxySettings {
     /// Reads the variables with `variable`. As in curl, a lowercase name wins over an uppercase one.
+    ///
+    /// `all_proxy` is not read. It usually names a SOCKS proxy, which would make every connection fail.
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let first_of = |names: &[&str]| {
-            let spellings =
-                names.iter().flat_map(|name| [name.to_lowercase(), name.to_uppercase()]);
+        let value_of = |name: &str| {
+            let spellings = [name.to_owned(), name.to_uppercase()].into_iter();
             let mut values = spellings.filter_map(|name| Some(variable(&name)?.trim().to_owned()));
             values.find(|value| !value.is_empty()).unwrap_or_default()
         };
         Self {
-            http: first_of(&["http_proxy", "all_proxy"]),
-            https: first_of(&["https_proxy", "all_proxy"]),
-            no_proxy: first_of(&["no_proxy"]),
+            http: value_of("http_proxy"),
+            https: value_of("https_proxy"),
+            no_proxy: value_of("no_proxy"),
             checks_addresses: false,
         }
     }
@@ -45,18 +46,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn specific_and_lowercase_variables_win_unless_they_are_empty() {
+    fn lowercase_variables_win_unless_they_are_empty_and_all_proxy_is_ignored() {
         let variables = [
             ("https_proxy", "lower"),
             ("HTTPS_PROXY", "upper"),
-            ("http_proxy", ""),
-            ("ALL_PROXY", "all"),
+            ("ALL_PROXY", "socks5://all"),
+            ("no_proxy", ""),
             ("NO_PROXY", "none"),
         ];
         let settings = ProxySettings::from_variables(|name| {
             let found = variables.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
         });
-        assert_eq!([settings.https, settings.http, settings.no_proxy], ["lower", "all", "none"]);
+        assert_eq!([settings.https, settings.http, settings.no_proxy], ["lower", "", "none"]);
     }
 }

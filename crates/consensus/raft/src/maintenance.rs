@@ -44,6 +44,9 @@ const RELOCATED_BYTES_MAX: usize = 4 << 20;
 /// The memory of unmerged records at which a checkpoint is due, unless the routing state that it
 /// must also write is larger. It shrinks with the node's memory.
 const UNMERGED_BYTES_MAX: usize = 48 << 20;
+/// The factor by which a large routing state can raise that threshold. A cell refuses records at
+/// twice as much, and accepts them again only after a checkpoint.
+const UNMERGED_FACTOR_MAX: u64 = 4;
 /// The thresholds for each snapshot are lowered by up to this percentage, at random, so that the
 /// replicas of a group do not take theirs at the same moment.
 const EARLY_PERCENT_MAX: u64 = 30;
@@ -438,8 +441,9 @@ impl GroupMaintenance {
         let since = self.shared.bytes_since_snapshot.load(Ordering::Relaxed);
         let unmerged = self.shared.unmerged_bytes.load(Ordering::Relaxed);
         let last = self.shared.snapshot_bytes.load(Ordering::Relaxed);
+        let usual = self.unmerged_bytes_max();
         since > self.snapshot_log_bytes.max(2 * last) / 100 * percent
-            || unmerged > self.unmerged_bytes_max().max(last) / 100 * percent
+            || unmerged > last.clamp(usual, UNMERGED_FACTOR_MAX * usual) / 100 * percent
             || (self.pins_old_segments() && !self.is_log_held())
     }
 

@@ -284,18 +284,24 @@ impl CellArchive {
         )
     }
 
-    /// Returns the node IDs of the cell's other voters and copies.
-    pub fn peers(&self) -> Vec<u64> {
+    /// Returns the node IDs of the cell's voters, which may include this node.
+    fn voters(&self) -> Vec<u64> {
         let control = self.shared.node_archive.control.latest();
         let cell = control.cells.get(&self.shared.cell);
-        let mut members = Vec::from_iter(cell.into_iter().flat_map(|cell| cell.voters()));
-        for copy in desired_copies(&control, self.shared.cell) {
-            if !members.contains(&copy) {
-                members.push(copy);
+        cell.into_iter().flat_map(|cell| cell.voters()).map(|node| node.0).collect()
+    }
+
+    /// Returns the node IDs of the cell's other voters and copies. They are sources of data, and no
+    /// basis for a majority.
+    pub fn peers(&self) -> Vec<u64> {
+        let mut members = self.voters();
+        for copy in desired_copies(&self.shared.node_archive.control.latest(), self.shared.cell) {
+            if !members.contains(&copy.0) {
+                members.push(copy.0);
             }
         }
-        let local_id = self.shared.node_archive.node;
-        members.into_iter().map(|node| node.0).filter(|node| *node != local_id).collect()
+        members.retain(|node| *node != self.shared.node_archive.node);
+        members
     }
 }
 

@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use acd::archive::ArchivedRange;
 use acd::checkpoint::Digest;
 use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
-use futures::StreamExt as _;
+use futures::future::join_all;
 use proto_internal::raft::v1::ArchiveCoverageRequest;
 use storage::archive::{Hash16, RecordHash, SealPosition, chain_step};
 use types::ids::LogIndex;
 
 use super::CellArchive;
+use super::peer_rpc::PEER_CALL_TIMEOUT;
 
 /// How often a rewrite is proposed in a row. It is ignored if the current day has grown meanwhile.
 const PROPOSALS_MAX: usize = 4;
@@ -115,15 +116,20 @@ impl CellArchive {
         Ok(())
     }
 
+    /// Counts only the voters, so that an erasure does not wait for the second of two sites.
     async fn check_majority_applied(&self, upto: u64, rewrites: u64) -> Result<(), String> {
         if rewrites == 0 {
             return Ok(());
         }
-        let request = ArchiveCoverageRequest { upto, rewrites };
-        let answers: Vec<_> = self.call_peers(&request).collect().await;
-        let here = usize::from(self.has_applied_rewrites(rewrites));
-        let applied = answers.iter().flatten().count() + here;
-        if applied * 2 > answers.len() + 1 {
+        let has_applied = |voter: u64| async move {
+            if voter == self.shared.node_archive.node {
+                return self.has_applied_rewrites(rewrites);
+            }
+            let request = ArchiveCoverageRequest { upto, rewrites };
+            self.call_peer(voter, request, PEER_CALL_TIMEOUT).await.is_some()
+        };
+        let answers = join_all(self.voters().into_iter().map(has_applied)).await;
+        if answers.iter().filter(|has_applied| **has_applied).count() * 2 > answers.len() {
             Ok(())
         } else {
             Err("the other replicas are still rewriting their archives".to_owned())

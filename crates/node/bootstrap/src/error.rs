@@ -170,7 +170,7 @@ pub enum NodeError {
     /// An operator has removed the node, or has retired its site.
     #[error(
         "this node was removed from the cluster{cause}, so it has stopped permanently; {dir} still \
-         holds customer data: delete it"
+         holds customer data: delete it once `antiphon status` reports no problem"
     )]
     Removed {
         /// The cause, as a clause that continues the sentence. Empty if it is not known.

@@ -11,7 +11,7 @@ use requests::methods::Handlers;
 use super::LeaderHandler;
 
 /// The memory of the writes that await a checkpoint, at which further ones must wait too. It
-/// shrinks with the node's memory.
+/// shrinks with the node's memory, and must stay above the size at which `raft` starts a checkpoint.
 const UNMERGED_BYTES_MAX: usize = 384 << 20;
 
 /// Declares the methods of the record store, which only nodes call.

@@ -1,10 +1,10 @@
 //! Gives each call on the API port an ID, and logs the call under it.
 //!
 //! The response carries the ID, so an operator can find the call that a user reports. A failed call
-//! is logged at the default level. A successful one is logged at `debug`, because a node serves
-//! thousands per second.
+//! is logged at the default level, and so is a change that the audit log records. Any other is logged
+//! at `debug`, because a node serves thousands per second.
 //!
-//! Invariant: a line has nothing that the client has chosen. A path can hold a signed token, and a
+//! Invariant: a line has no text that the client has chosen. A path can hold a signed token, and a
 //! refusal's message can name a customer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,7 @@ use crate::metrics::{OTHER, RpcMetrics, code_name, is_server_error};
 
 /// The target of the lines, by which `log.level` selects them.
 const TARGET: &str = "calls";
-/// How many failures are logged in each [`WINDOW`], so that a flood cannot fill the disk.
+/// How many calls of a kind are logged in each [`WINDOW`], so that a flood cannot fill the disk.
 const LINES_PER_WINDOW: u64 = 200;
 const WINDOW: Duration = Duration::from_secs(10);
 /// The longest first segment of a plain HTTP route.
@@ -43,7 +43,7 @@ impl LineBudget {
         }
         let used = self.used.fetch_add(1, Ordering::Relaxed);
         if used == LINES_PER_WINDOW {
-            tracing::warn!(target: TARGET, "too many calls fail; not logging them for up to 10 s");
+            tracing::info!(target: TARGET, "too many calls to log; leaving some out for up to 10 s");
         }
         used < LINES_PER_WINDOW
     }
@@ -55,12 +55,18 @@ pub struct CallLog {
     /// The budgets are separate, so that refused clients cannot hide the node's own failures.
     refusals: LineBudget,
     failures: LineBudget,
+    changes: LineBudget,
 }
 
 impl CallLog {
     /// Creates a log that draws its IDs from `random`.
     pub fn new(random: Random) -> Arc<Self> {
-        Arc::new(Self { random, refusals: LineBudget::default(), failures: LineBudget::default() })
+        Arc::new(Self {
+            random,
+            refusals: LineBudget::default(),
+            failures: LineBudget::default(),
+            changes: LineBudget::default(),
+        })
     }
 
     /// Begins the record of a call to `path`.
@@ -151,6 +157,10 @@ impl CallRecord {
 }
 
 impl Call {
+    fn is_audited(&self) -> bool {
+        matches!(&self.route, Route::Rpc(metrics, method) if metrics.is_audited(*method))
+    }
+
     fn route(&self) -> &str {
         let is_unknown = self.http_status.get() == Some(&StatusCode::NOT_FOUND)
             || self.code.get() == Some(&Code::Unimplemented);
@@ -189,6 +199,8 @@ impl Drop for Call {
             log!(info, "call failed");
         } else if is_refused && !has_failed && self.log.refusals.take() {
             log!(info, "call refused");
+        } else if code == Some(Code::Ok) && self.is_audited() && self.log.changes.take() {
+            log!(info, "call succeeded");
         } else {
             log!(debug, "call ended");
         }

@@ -16,6 +16,7 @@ use futures::future::MapOk;
 use platform::Tracer;
 use platform::trace::{ActiveSpan, SpanKind, TRACEPARENT, TraceParent};
 use proto_api::rpc::{RpcInfo, Schema};
+use proto_api::v1::AuditMode;
 use telemetry::metrics::{
     CALL_BUCKETS, Histogram, HistogramVec, IntCounter, IntCounterVec, MetricDesc, MetricKind,
     Registry, register,
@@ -104,6 +105,7 @@ pub struct MethodMetrics {
     pub method: String,
     path: String,
     is_unary: bool,
+    is_audited: bool,
     /// The series are created on first use, so that the page has no lines for unused methods.
     completed: [OnceLock<IntCounter>; CODES.len()],
     /// The latency histogram. Empty until a unary call completes.
@@ -118,6 +120,7 @@ impl MethodMetrics {
             path: format!("/{service}/{method}"),
             completed: Default::default(),
             is_unary,
+            is_audited: false,
             latency: OnceLock::new(),
         }
     }
@@ -147,7 +150,11 @@ impl RpcMetrics {
         let rpcs = schemas.into_iter().flat_map(|schema| schema.rpcs);
         let of_rpc = |rpc: &RpcInfo| {
             let (service, method) = rpc.path.trim_start_matches('/').split_once('/')?;
-            Some(MethodMetrics::new(service, method, !rpc.streaming))
+            let is_audited = rpc.audit != AuditMode::Unspecified;
+            Some(MethodMetrics {
+                is_audited,
+                ..MethodMetrics::new(service, method, !rpc.streaming)
+            })
         };
         let mut methods: Vec<_> = rpcs.filter_map(of_rpc).collect();
         methods.sort_by(|a, b| a.path.cmp(&b.path));
@@ -196,6 +203,11 @@ impl RpcMetrics {
     /// Returns the request path for an index from [`Self::find`].
     pub(crate) fn path_of(&self, method: usize) -> &str {
         &self.methods[method].path
+    }
+
+    /// Returns true if the audit log records the calls for an index from [`Self::find`].
+    pub(crate) fn is_audited(&self, method: usize) -> bool {
+        self.methods[method].is_audited
     }
 
     fn at(&self, found: Option<usize>) -> &MethodMetrics {

@@ -152,8 +152,13 @@ pub fn may_see(
                 residency.sites().any(|site| allows(&caller.sites, site.as_str()))
             });
             let is_in_queues = queue.is_empty() || allows(&caller.queues, queue);
+            // The requests of a retired site follow their account.
+            let is_retired =
+                || config.is_some_and(|config| config.sites.keys().all(|id| id.as_str() != site));
             let is_at_sites = site.is_empty()
                 || allows(&caller.sites, site)
+                || account
+                    .is_some_and(|it| allows(&caller.sites, it.site.as_str()) && is_retired())
                 || profile(request.agent)
                     .is_some_and(|agent| allows(&caller.sites, agent.site.as_str()));
             (caller.sites.is_empty() || is_resident)

@@ -2,7 +2,7 @@
 
 use proto_api::v1::{GetStatusResponse, GroupView};
 use topology::ControlState;
-use topology::placement::{should_host_replica, sole_voter, standby_site};
+use topology::placement::{VOTING_SITES_MIN, should_host_replica, sole_voter, standby_site};
 
 /// Adds the state of the copy to a status whose groups are complete.
 pub(super) fn describe(control: &ControlState, status: &mut GetStatusResponse) {
@@ -10,6 +10,10 @@ pub(super) fn describe(control: &ControlState, status: &mut GetStatusResponse) {
     let Some((voter, (site, holder))) = voter.zip(standby_site(control)) else {
         return;
     };
+    // Until a retirement has taken votes away, the cluster still fails over by itself.
+    if status.groups.iter().all(|group| voter_count(group) >= VOTING_SITES_MIN) {
+        return;
+    }
     let (first, name) = (&voter.site, control.node_name(holder));
     let node = |name: &str| status.nodes.iter().find(|node| node.node == name && node.reachable);
     let is_voter_reachable = node(voter.name.as_str()).is_some();
@@ -53,6 +57,10 @@ pub(super) fn describe(control: &ControlState, status: &mut GetStatusResponse) {
         format!("cell {cell} has no copy, because data residency excludes site {site}")
     }));
     status.problems.append(&mut problems);
+}
+
+fn voter_count(group: &GroupView) -> usize {
+    group.members.iter().filter(|member| member.voter).count()
 }
 
 /// Returns how many entries a node's replica is behind, or why it does not follow its leader.

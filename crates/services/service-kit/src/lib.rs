@@ -108,8 +108,8 @@ pub use credential::Credential;
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use data_export::{ExportRow, ExportTable};
 pub use directory::{
-    ClusterNode, ClusterView, NodeRole, People, StaffDirectory, StaffUser, is_built_in, named_hours,
-    queue_hours, staffs,
+    ClusterNode, ClusterView, NodeRole, People, StaffDirectory, StaffUser, is_built_in,
+    named_hours, queue_hours, staffs,
 };
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};

@@ -134,6 +134,7 @@ async fn mail_and_its_reply_can_be_followed_in_the_log_and_in_one_trace_each() {
     let (order, _) = addresses_leader_last(&dev).await;
     let admin = client_of(&env, &order[..1]);
     let (server, _serving) = connect_mailbox(&env, &admin).await;
+    line_with(&log, &[("route", SetChannelRequest::PATH), ("message", "call succeeded")]).await;
     let mut sessions = start_agent_sessions(&admin);
 
     server.deliver(mail(1, "X-Test: 1"), false);

@@ -75,7 +75,8 @@ impl Company {
         let applied = self.admin.call(request).await.unwrap();
         assert!(applied.version > active.version, "{applied:?}");
         let adopted = async || {
-            let mut cells = self.dev.nodes().iter().flat_map(|node| node.cells().serving_replicas());
+            let mut cells =
+                self.dev.nodes().iter().flat_map(|node| node.cells().serving_replicas());
             cells.all(|cell| cell.routing_config_version() == applied.version).then_some(())
         };
         until("the cells adopt the configuration", adopted).await;

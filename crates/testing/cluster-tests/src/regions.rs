@@ -133,6 +133,15 @@ async fn retire(env: &Env, through: &Node, site: &str, successor: &str) -> GetSt
     status
 }
 
+/// Erases the customer of a conversation, and returns the number of the purge that it starts.
+async fn erase_and_purge(admin: &Client, conversation_id: String) -> u64 {
+    let get = GetCustomerRequest { conversation_id, ..Default::default() };
+    let customer_id = admin.call(get).await.unwrap().customer.unwrap().customer_id;
+    let reason = "requested".to_owned();
+    admin.call(EraseCustomerRequest { customer_id, reason, ..Default::default() }).await.unwrap();
+    admin.call(StartPurgeRequest::default()).await.unwrap().purge
+}
+
 async fn stops_because(node: &Node, reason: &str) {
     let failure = timeout(WAIT, node.failure()).await.expect("the node stops");
     assert!(failure.to_string().contains(reason), "{failure}");
@@ -216,11 +225,7 @@ async fn purge_reaches_the_copy_which_then_votes_without_another_transfer() {
         })
     };
     until("the copy has the text", async || is_at_copy().then_some(())).await;
-    let get = GetCustomerRequest { conversation_id: erased, ..Default::default() };
-    let customer_id = admin.call(get).await.unwrap().customer.unwrap().customer_id;
-    let reason = "requested".to_owned();
-    admin.call(EraseCustomerRequest { customer_id, reason, ..Default::default() }).await.unwrap();
-    let purge = admin.call(StartPurgeRequest::default()).await.unwrap().purge;
+    let purge = erase_and_purge(&admin, erased).await;
     let is_complete = async || {
         (admin.call(GetPurgeStatusRequest {}).await.unwrap().completed >= purge).then_some(())
     };
@@ -238,6 +243,31 @@ async fn purge_reaches_the_copy_which_then_votes_without_another_transfer() {
     data.check(&env, &second).await;
     second.kill().await;
     third.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_site_purges_its_archive_repeatedly_while_the_copy_is_down() {
+    let env = memory::env(936);
+    let (first, second, early) = two_sites(&env).await;
+    let late = Data::store(&env, &first, "bob").await;
+    let admin = admin_at(&env, &first);
+    let purges = async || admin.call(GetPurgeStatusRequest {}).await.unwrap();
+
+    second.kill().await;
+    let mut purge = 0;
+    for archived in [early.archived, late.archived] {
+        purge = erase_and_purge(&admin, archived).await;
+        let has_purged =
+            async || purges().await.nodes.iter().any(|node| node.completed >= purge).then_some(());
+        until("the first site has purged", has_purged).await;
+    }
+    assert_eq!(purges().await.completed, 0);
+
+    let second = restart(&env, &second, &first).await;
+    let is_complete = async || (purges().await.completed >= purge).then_some(());
+    until("the copy has purged", is_complete).await;
+    first.kill().await;
+    second.kill().await;
 }
 
 #[tokio::test(start_paused = true)]

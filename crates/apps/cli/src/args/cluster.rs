@@ -169,45 +169,6 @@ pub enum ProfileCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct SpoolArgs {
-    #[command(subcommand)]
-    pub command: SpoolCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum SpoolCommand {
-    /// List undelivered customer messages that nodes stored while their site was isolated.
-    List {
-        /// Node name. Defaults to all reachable nodes.
-        node: Option<String>,
-        #[command(flatten)]
-        conn: ConnectionArgs,
-    },
-    /// Delete a customer message that a node stored but cannot deliver.
-    ///
-    /// The customer's message is permanently lost.
-    Drop(SpoolDropArgs),
-}
-
-#[derive(Debug, Args)]
-pub struct SpoolDropArgs {
-    /// Message ID, as shown by `antiphon cluster spool list`.
-    pub message: String,
-    /// Customer ID. Required if several customers used the same message ID.
-    #[arg(long, value_name = "CUSTOMER")]
-    pub customer: Option<String>,
-    /// Channel account (chat widget, mailbox or phone number). Required if the customer ID exists
-    /// in several accounts.
-    #[arg(long, value_name = "ACCOUNT")]
-    pub account: Option<String>,
-    /// Skip the confirmation prompt.
-    #[arg(long)]
-    pub yes: bool,
-    #[command(flatten)]
-    pub conn: ConnectionArgs,
-}
-
-#[derive(Debug, Args)]
 pub struct SitesArgs {
     #[command(subcommand)]
     pub command: SiteCommand,

@@ -77,13 +77,16 @@ async fn lost_site(env: &Env, dir: &Path) -> Result<(String, bool), CliError> {
     let Some(voter) = known.voter else {
         let message = "this node does not hold the copy of a cluster with two sites";
         return Err(refused(message.to_owned()).with_reason("NOT_A_COPY").with_hint(
-            "the same command on the node that antiphon status names; three sites fail over by themselves",
+            "the same command on the node that antiphon status names, or antiphon recover if a \
+             third site has joined and the cluster still has no quorum",
         ));
     };
     if voter.is_reachable(env).await {
         let site = &voter.site;
         let message = format!("site {site} is still running at {}", voter.address);
-        let hint = format!("antiphon site retire {site}, which hands over without any loss");
+        let hint = format!(
+            "antiphon site retire {site}, which loses nothing; if {site} is broken, stop it first"
+        );
         return Err(refused(message).with_reason("SITE_REACHABLE").with_hint(hint));
     }
     Ok((voter.site, known.is_archive_complete))

@@ -151,7 +151,11 @@ export function situationOf(status) {
   if (isForming(status)) return { kind: "forming" };
   /** Worst first. @type {Situation[]} */
   const candidates = [
-    { kind: "firstDown", sites: copy ? sites("down").filter((id) => id !== copy.id) : [] },
+    // A lost site that is being retired has left the only vote to another, so it calls for no promotion.
+    {
+      kind: "firstDown",
+      sites: copy ? sites("down").filter((id) => id !== copy.id && id !== status.retirement?.site) : [],
+    },
     { kind: "isolated", sites: sites("isolated") },
     { kind: "noQuorum", groups: cells(stopped) },
     { kind: "electing", groups: cells(leaderless) },

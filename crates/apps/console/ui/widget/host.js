@@ -77,6 +77,9 @@ export async function connectToHost() {
   if (isEmbedded && !wasToggled) isOpen.value = !fullScreen && load(OPEN_KEY, false, "sessionStorage");
 }
 
+/** The help center has the frame's origin, and stores a signed-in customer's JWT under the same prefix. @param {string} key */
+const isCopied = (key) => ["open", "anonymous.", "customer."].some((part) => key.startsWith(PREFIX + part));
+
 /**
  * Keeps a copy of the frame's storage in the host page's, and takes over the copy that another site's frame has left.
  * Each site has its own origin, so their frames share no other storage.
@@ -86,7 +89,7 @@ async function keepCopy(area, logoutMs) {
   const found = (await readHostStorage(area))[COPY_KEY];
   let hasCopy = !!found;
   function write() {
-    const keys = storedKeys(PREFIX, area);
+    const keys = storedKeys(PREFIX, area).filter(isCopied);
     const entries = Object.fromEntries(keys.map((key) => [key, load(key, null, area)]));
     const value = JSON.stringify({ origin: location.origin, logoutMs, entries });
     hasCopy ||= keys.length > 0;
@@ -101,7 +104,7 @@ async function keepCopy(area, logoutMs) {
     saveListeners.delete(onSave);
     // What is missing from a tab's copy has been sent. Local storage also has entries from the company's other hosts.
     const stale = area === "sessionStorage" ? storedKeys(PREFIX, area) : [];
-    const keys = [...stale, ...Object.keys(copy.entries)].filter((key) => key.startsWith(PREFIX));
+    const keys = [...stale, ...Object.keys(copy.entries)].filter(isCopied);
     for (const key of keys) save(key, copy.entries[key], area);
     for (const key of keys) dispatchEvent(new StorageEvent("storage", { key: `antiphon.${key}` }));
     saveListeners.add(onSave);

@@ -233,7 +233,7 @@ impl Provider {
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), Refusal> {
         let permit = self.requests.try_acquire();
         let _permit = permit.map_err(|_| exhausted("single sign-ons in progress", REQUESTS_MAX))?;
-        let response = request.send().await.map_err(|error| {
+        let response = outbound::http::send("provider sso", request).await.map_err(|error| {
             tracing::debug!(error = ?error.without_url(), "cannot reach the identity provider");
             unavailable("the connection failed or timed out")
         })?;

@@ -19,7 +19,7 @@ use platform::{CreateMode, DiskQueue, OpenFileOptions};
 use ports::{RecordReplica, Scope};
 use prost::Message as _;
 use records::Query;
-use service_kit::{CONTROL_GROUP, Snapshot, StoredFile, group_name};
+use service_kit::{CONTROL_GROUP, Snapshot, StoredFile, Transaction, group_name};
 
 use crate::format::{CONCURRENT_REQUESTS, ObjectNames, Objects};
 use crate::storage::or_default_if_missing;
@@ -200,20 +200,34 @@ impl PartWriter<'_> {
         })
     }
 
-    /// Waits until the local replica has every write that was acknowledged before this call. This only
-    /// reads, because a cell whose disks are full accepts no write.
+    /// Waits until the local replica has every write that was acknowledged before this call.
     async fn catch_up(&self) -> Result<Arc<dyn RecordReplica>> {
         let store = &self.service.context.store;
         let behind = || BackupError::Cluster("the replica is not up to date".to_owned());
         let replica = store.replica(self.group).ok_or_else(behind)?;
         let scope = Scope::background("backup");
-        let barrier = async { store.query(self.group, Query::Receipt(String::new()), None).await };
-        scope.run(barrier).await?;
+        scope.run(self.barrier()).await?;
         let reached = self.service.replicas.reach(self.group, scope.seen_of(self.group));
         match tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await {
             Ok(true) => Ok(replica),
             _ => Err(behind()),
         }
+    }
+
+    /// Makes the current scope see every write of the group that was acknowledged before this call.
+    async fn barrier(&self) -> Result<()> {
+        let store = &self.service.context.store;
+        if self.group == CONTROL_GROUP {
+            // Its position counts only transactions, so a read would miss a later change of the
+            // topology or the routing configuration, which a cell may have applied already.
+            let mut empty = Transaction::default();
+            empty.use_reserve();
+            store.commit(CONTROL_GROUP, empty).await?;
+        } else {
+            // A cell whose disks are full accepts no write.
+            store.query(self.group, Query::Receipt(String::new()), None).await?;
+        }
+        Ok(())
     }
 
     /// Stores data as a new object, unless `previous` or a chunk of the previous backup has the

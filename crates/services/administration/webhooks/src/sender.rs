@@ -119,7 +119,7 @@ impl Sender for HttpSender {
             .timeout(timeout)
             .header(CONTENT_TYPE, "application/cloudevents+json; charset=utf-8");
         let request = signing::sign(request, &target.key, id, now_s, body.into());
-        let response = match request.send().await {
+        let response = match outbound::http::send("provider webhook", request).await {
             Ok(response) => response,
             Err(error) if error.is_timeout() => return Outcome::Unreachable("timed out".into()),
             Err(error) => return Outcome::Unreachable(root_cause(&error.without_url())),

@@ -401,7 +401,7 @@ async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Val
     let now_s = service.context.now_ms() / 1_000;
     let request = client.post(&endpoint.url).header("content-type", "application/json");
     let request = signing::sign(request, &key, &id, now_s, body.into());
-    let response = request.send().await.map_err(|error| {
+    let response = outbound::http::send("provider crm", request).await.map_err(|error| {
         tracing::warn!(error = ?error.without_url(), "cannot reach the CRM");
         "the CRM cannot be reached"
     })?;

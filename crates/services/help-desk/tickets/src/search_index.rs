@@ -158,17 +158,11 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         [own.clone(), vec![not(field, ""), not("account", account)]].concat()
     };
     if caller.role() == Role::Supervisor {
-        // A ticket keeps the ID that its site had when it was created.
-        let renamed = policy.routing.iter().flat_map(|config| &config.former_sites);
-        let former =
-            renamed.filter(|(_, site)| caller.sites.iter().any(|own| own == site.as_str()));
-        let mut sites = caller.sites.clone();
-        sites.extend(former.map(|(former, _)| former.to_string()));
-        for (field, limit) in [("queue", &caller.queues), ("site", &sites)] {
-            if !limit.is_empty() {
-                lists.push([any_of(field, limit), vec![term(field, "")], own.clone()].concat());
-            }
+        if !caller.queues.is_empty() {
+            let queues = any_of("queue", &caller.queues);
+            lists.push([queues, vec![term("queue", "")], own.clone()].concat());
         }
+        lists.extend(hidden_sites(policy, &caller.sites, &own));
         for (name, account) in accounts() {
             if !allows(&caller.queues, account.queue.as_str()) {
                 lists.push(not_by_default("queue", name.as_str()));
@@ -191,6 +185,33 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         }
     }
     lists.extend(hidden_queues(policy, caller, &own));
+    lists
+}
+
+/// Returns the filters that limit a supervisor to `sites`, except for tickets with one of the `own`
+/// terms. A ticket keeps its site's ID after a rename, and follows its account after a retirement.
+fn hidden_sites(policy: &Policy, sites: &[String], own: &[String]) -> Vec<Vec<String>> {
+    if sites.is_empty() {
+        return Vec::new();
+    }
+    let mut shown = [any_of("site", sites), vec![term("site", "")], own.to_vec()].concat();
+    let mut lists = Vec::new();
+    if let Some(config) = policy.routing.as_deref() {
+        for site in config.sites.keys().chain(config.former_sites.keys()) {
+            let present = config.current_site(site.as_str());
+            if allows(sites, present) {
+                shown.push(term("site", site.as_str()));
+            } else if config.sites.keys().any(|known| known.as_str() == present) {
+                lists.push([vec![not("site", site.as_str())], own.to_vec()].concat());
+            }
+        }
+        for (name, account) in &config.channel_accounts {
+            if allows(sites, account.site.as_str()) {
+                shown.push(term("account", name.as_str()));
+            }
+        }
+    }
+    lists.push(shown);
     lists
 }
 

@@ -64,6 +64,14 @@ fn request_without_a_queue_is_in_the_default_queue_of_its_account() {
 }
 
 #[test]
+fn request_of_a_retired_site_follows_its_account() {
+    let received_at = |site| RequestFacts { site, ..RequestFacts::new_on("web-us") };
+    assert_eq!(verdicts(&supervisor(&["iad"], &[]), &received_at("gru")), [true; 3]);
+    assert_eq!(verdicts(&supervisor(&["sha"], &[]), &received_at("gru")), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&["iad"], &[]), &received_at("sha")), [false; 3]);
+}
+
+#[test]
 fn residency_overrides_involvement() {
     let request = RequestFacts::given_on("mail-de");
     assert_eq!(verdicts(&agent("felix-braun"), &request), [true; 3]);

@@ -208,7 +208,7 @@ impl Client {
     ) -> Result<O::Output, Failure> {
         let failed = |cause: &str| Failure::Failed(cause.to_owned());
         let post = self.post(endpoint, O::PATH).await?;
-        let sent = request.attach(endpoint, post).send().await;
+        let sent = outbound::http::send("provider model", request.attach(endpoint, post)).await;
         let response = sent.map_err(|error| Failure::Failed(root_cause(&error.without_url())))?;
         match response.status().as_u16() {
             200..=299 => {}

@@ -198,7 +198,8 @@ impl Service {
         let body = to_json(request).ok_or("the request cannot be encoded")?;
         let post = client.post(url).header("content-type", "application/json");
         let post = signing::sign(post, key, &request.turn_id, self.context.now_ms() / 1_000, body);
-        let response = (post.send().await).map_err(|error| root_cause(&error.without_url()))?;
+        let sent = outbound::http::send("provider bot", post).await;
+        let response = sent.map_err(|error| root_cause(&error.without_url()))?;
         if !response.status().is_success() {
             return Err(format!("HTTP status {}", response.status().as_u16()));
         }

@@ -172,7 +172,7 @@ impl Service {
             Ok(request) => request,
             Err(problem) => return Attempt::Refused(problem),
         };
-        let response = match request.send().await {
+        let response = match outbound::http::send("provider procedure", request).await {
             Ok(response) => response,
             Err(error) if error.is_connect() || error.is_builder() => {
                 return Attempt::Refused(root_cause(&error.without_url()));

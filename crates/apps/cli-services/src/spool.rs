@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use clap::Args;
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
@@ -16,21 +17,44 @@ use cli_core::terminal::Terminal;
 use client::CallError;
 use client::api::{self, ErrorReason};
 
-use crate::args::{SpoolArgs, SpoolCommand, SpoolDropArgs};
+use crate::command::{Command, command, group, with_args};
 
 /// The maximum number of customers listed when a message ID is ambiguous.
 const MAX_CUSTOMERS_SHOWN: usize = 5;
 
-pub async fn run(args: SpoolArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    match args.command {
-        SpoolCommand::List { node, conn } => list(&CliConnection::from_args(&conn)?, node).await,
-        SpoolCommand::Drop(args) => drop_message(args, terminal).await,
-    }
+pub(crate) const COMMAND: Command = group("spool")
+    .about("List and delete customer messages that nodes stored while their site was isolated.")
+    .subcommands(&[command("list", &with_args(list)), command("drop", &with_args(drop_message))]);
+
+/// List undelivered customer messages that nodes stored while their site was isolated.
+#[derive(Debug, Args)]
+struct ListArgs {
+    /// Node name. Defaults to all reachable nodes.
+    node: Option<String>,
 }
 
-/// Lists the undelivered customer messages stored on `node`, or on every reachable node.
-async fn list(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliError> {
-    let (found, unreachable) = match node {
+/// Delete a customer message that a node stored but cannot deliver.
+///
+/// The customer's message is permanently lost.
+#[derive(Debug, Args)]
+struct DropArgs {
+    /// Message ID, as shown by `antiphon cluster spool list`.
+    message: String,
+    /// Customer ID. Required if several customers used the same message ID.
+    #[arg(long, value_name = "CUSTOMER")]
+    customer: Option<String>,
+    /// Channel account (chat widget, mailbox or phone number). Required if the customer ID exists
+    /// in several accounts.
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Lists the undelivered customer messages stored on one node, or on every reachable node.
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
+    let (found, unreachable) = match args.node {
         Some(node) => (vec![fetch_from_node(conn, node).await?], Vec::new()),
         None => fetch_from_all_nodes(conn).await?,
     };
@@ -46,15 +70,14 @@ async fn list(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliErr
 }
 
 /// Deletes one undelivered customer message from every reachable node that stores it.
-async fn drop_message(args: SpoolDropArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let (found, unreachable) = fetch_from_all_nodes(&conn).await?;
+async fn drop_message(conn: &CliConnection, args: DropArgs) -> Result<Exit, CliError> {
+    let (found, unreachable) = fetch_from_all_nodes(conn).await?;
     let (nodes, (account, customer)) = find_copies(&found, &args)?;
     let question = format!(
         "Permanently delete this message from customer {customer} on account {account}? It will \
          never be delivered."
     );
-    terminal.confirm(&question, args.yes)?;
+    Terminal::detect().confirm(&question, args.yes)?;
     for node in nodes {
         let request = api::DropSpooledMessageRequest {
             node: node.clone(),
@@ -79,7 +102,7 @@ async fn drop_message(args: SpoolDropArgs, terminal: Terminal) -> Result<Exit, C
 /// generate message IDs, so two customers may use the same one.
 fn find_copies(
     found: &[api::ListSpooledMessagesResponse],
-    args: &SpoolDropArgs,
+    args: &DropArgs,
 ) -> Result<(Vec<String>, (String, String)), CliError> {
     let matches_filter = |filter: &Option<String>, name: &str| {
         filter.as_ref().is_none_or(|value| value.as_str() == name)
@@ -191,20 +214,13 @@ fn message_table(found: &[api::ListSpooledMessagesResponse]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
+    use clap::FromArgMatches as _;
 
     use super::*;
-    use crate::args::{Cli, ClusterCommand, Command};
 
-    fn parse_drop_args(rest: &str) -> SpoolDropArgs {
-        let line = format!("antiphon cluster spool drop {rest}");
-        let Ok(Command::Cluster(ClusterCommand::Spool(args))) =
-            Cli::try_parse_from(line.split_whitespace()).map(|cli| cli.command)
-        else {
-            panic!("expected the spool command")
-        };
-        let SpoolCommand::Drop(args) = args.command else { panic!("expected the drop subcommand") };
-        args
+    fn parse_drop_args(line: &str) -> DropArgs {
+        let command = DropArgs::augment_args(clap::Command::new("drop").no_binary_name(true));
+        DropArgs::from_arg_matches(&command.get_matches_from(line.split_whitespace())).unwrap()
     }
 
     #[test]
