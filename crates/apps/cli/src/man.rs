@@ -131,7 +131,8 @@ mod tests {
             let page = pages.iter().find(|page| page.file == file);
             let text = page.map(|page| page.text.replace('\\', "")).unwrap_or_default();
             assert!(text.contains(".SH SYNOPSIS"), "{file}: {text}");
-            for argument in command.get_arguments().filter_map(clap::Arg::get_long) {
+            let shown = command.get_arguments().filter(|argument| !argument.is_hide_set());
+            for argument in shown.filter_map(clap::Arg::get_long) {
                 assert!(text.contains(&format!("--{argument}")), "{file}: {argument}");
             }
         }

@@ -60,6 +60,10 @@ async fn retire(args: SiteRetireArgs, terminal: Terminal) -> Result<Exit, CliErr
     };
     let plan = conn.client.operator().retire_site(request.clone()).await?;
     eprint!("{}", describe_retirement(&plan));
+    // These include the files that only an unreachable node has.
+    for problem in conn.client.operator().get_status(api::GetStatusRequest {}).await?.problems {
+        eprintln!("warning: {problem}");
+    }
     terminal.confirm(&format!("Permanently retire site {site}?"), args.operation.yes)?;
     let request = api::RetireSiteRequest { dry_run: false, successor: plan.successor, ..request };
     let remaining = with_other_sites(&conn, &args.operation.conn.nodes, site).await?;

@@ -59,7 +59,7 @@ async fn mail_frame_runs_no_script_and_loads_remote_images_only_on_request() {
     ] {
         let frame = send(Request::get(path)).await;
         assert_eq!(frame.status(), StatusCode::OK);
-        assert_eq!(frame.headers()["cache-control"], "max-age=86400");
+        assert_eq!(frame.headers()["cache-control"], "max-age=31536000");
         let policy = frame.headers()["content-security-policy"].to_str().unwrap();
         assert!(policy.starts_with("default-src 'none';") && policy.contains(images), "{policy}");
         assert!(policy.contains("; sandbox ") && !policy.contains("script"), "{policy}");

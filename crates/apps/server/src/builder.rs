@@ -196,6 +196,7 @@ struct NodeServices {
     /// Carries the calls of the edge and the services.
     scoped_client: Arc<ScopedClient>,
     control_sync: ControlSync,
+    site_uses: service_kit::SiteUses,
 }
 
 /// Dependencies that the enclosing process supplies to a node.
@@ -268,10 +269,11 @@ fn services(
     let cells = build_cells(build, &control_sync, &forwarder, &connected_edges);
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
+    let site_uses = service_kit::SiteUses::default();
     let handler = ControlHandler {
         proposer: proposer.clone(),
         cells: cells.clone(),
-        site_uses: crate::leaving::site_uses,
+        site_uses: crate::leaving::site_uses(site_uses.clone()),
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
@@ -313,6 +315,7 @@ fn services(
         spool,
         scoped_client,
         control_sync,
+        site_uses,
     })
 }
 
@@ -472,7 +475,7 @@ fn service_context(
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
-        links: service_kit::Links::default(),
+        links: service_kit::Links { site_uses: inner.site_uses.clone(), ..Default::default() },
         peers: cluster.clone(),
         problems: inner.node_status.problems.clone(),
         cluster: cluster.clone(),
@@ -751,10 +754,7 @@ fn spawn_tasks(
     spawn_timekeeping(env, running, &node_status, dir.clone());
     let services = running.services.clone();
     let reconciler = Reconciler {
-        has_handed_over: Box::new(move |name| {
-            let services = services.clone();
-            Box::pin(async move { attachments::has_handed_over(&services, &name).await })
-        }),
+        handover: Box::new(move |name| Box::pin(crate::leaving::handover(services.clone(), name))),
         env: env.clone(),
         group: control.group.clone(),
         proposer,

@@ -1,13 +1,13 @@
 //! Stops a node that no longer belongs to its cluster or must take a new site ID, and finds the
-//! settings that keep a site from being retired.
+//! settings and files that keep a site or a node from leaving.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bootstrap::{NodeError, site_names, two_sites};
+use control_plane::Handover;
 use platform::Env;
-use proto_api::v1::Refusal;
-use service_kit::Snapshot;
+use service_kit::{ServiceContext, SiteUses, Snapshot};
 use types::ids::NodeId;
 
 use crate::start::RunningNode;
@@ -53,18 +53,21 @@ fn removal(node: &RunningNode, dir: String) -> NodeError {
     NodeError::Removed { cause: cause.unwrap_or_default(), dir }
 }
 
-/// See [`control_plane::SiteUses`].
-pub(crate) fn site_uses(
-    control: records::Records,
-    site: &str,
-    nodes: &[String],
-) -> Result<Vec<String>, Refusal> {
-    let control = Snapshot(control);
-    let uses = [
-        backup::uses_of_nodes(&control, nodes)?,
-        auth::uses_of_site(&control, site)?,
-        voice::uses_of_site(&control, site)?,
-        hotline::uses_of_site(&control, site)?,
-    ];
-    Ok(uses.concat())
+/// Returns the check of the settings that the services declare in `declared`.
+pub(crate) fn site_uses(declared: SiteUses) -> control_plane::SiteUses {
+    Arc::new(move |control: records::Records, site: &str, nodes: &[String]| {
+        let control = Snapshot(control);
+        Ok([backup::uses_of_nodes(&control, nodes)?, declared.of(&control, site)?].concat())
+    })
+}
+
+/// Returns the state of the files of the leaving node with this name.
+pub(crate) async fn handover(services: ServiceContext, name: String) -> Handover {
+    let files = &services.links.stored_files;
+    match attachments::has_handed_over(&services, &name).await {
+        Some(true) => Handover::Done,
+        Some(false) => Handover::InProgress,
+        None if files.get().is_ok_and(|files| !files.depend_on(&name)) => Handover::Dispensable,
+        None => Handover::Stranded,
+    }
 }

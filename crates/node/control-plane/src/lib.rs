@@ -13,6 +13,7 @@ mod convert;
 mod drain_requests;
 mod encoding;
 pub mod handler;
+mod handover;
 mod history;
 mod layout;
 pub mod observations;
@@ -36,5 +37,6 @@ pub mod testing;
 
 pub use bootstrap_spec::BootstrapSpec;
 pub use convert::node_view;
+pub use handover::Handover;
 pub use propose::Proposer;
 pub use retire::{SiteUses, retirement_obstacles};

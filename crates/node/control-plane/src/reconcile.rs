@@ -33,6 +33,7 @@ use types::ids::{
 };
 use types::version::NEWEST_VERSION;
 
+use super::handover::{Handover, Handovers};
 use super::step::{self, ControlObservation, NewCell, ReconcileAction};
 use super::{Proposer, convert};
 use crate::BootstrapSpec;
@@ -57,12 +58,8 @@ const AGENT_RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// The author recorded for commands that the leader issues automatically.
 pub const SYSTEM_AUTHOR: &str = "antiphon";
 
-/// How long a leaving node that still had data to hand over may be unreachable before it is removed.
-const HANDOVER_PATIENCE: Duration = Duration::from_secs(600);
-
-/// Returns whether the other nodes have enough copies of the data of the leaving node with this name,
-/// or `None` if that node cannot be reached.
-pub type HandoverCheck = Box<dyn Fn(String) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
+/// Returns the state of the data of the leaving node with this name.
+pub type HandoverCheck = Box<dyn Fn(String) -> BoxFuture<'static, Handover> + Send + Sync>;
 
 /// Drives the cluster toward its desired state while this node leads the control group.
 pub struct Reconciler {
@@ -75,7 +72,7 @@ pub struct Reconciler {
     /// The cell replicas on this node.
     pub cells: CellHost,
     /// Asks a leaving node about its data outside Raft.
-    pub has_handed_over: HandoverCheck,
+    pub handover: HandoverCheck,
     /// This node's cluster, ID, name and site.
     pub identity: NodeIdentity,
     /// The addresses that this node registers when it bootstraps the cluster.
@@ -93,8 +90,8 @@ pub struct Reconciler {
 /// State that the reconciler keeps between passes.
 #[derive(Default)]
 pub struct ReconcilerState {
-    /// When each leaving node last said that it still has data to hand over.
-    handing_over: BTreeMap<NodeId, Instant>,
+    /// The leaving nodes that this node has waited for since it became the leader.
+    handovers: Handovers,
     /// Nodes for which an action failed, with the end of each node's backoff.
     backoff_until: BTreeMap<u64, Instant>,
     /// The last time that cells were asked to give up idle agents who belong in another cell.
@@ -134,6 +131,9 @@ impl Reconciler {
         let mut leadership = self.group.leadership();
         let mut state = self.proposer.state().clone();
         loop {
+            if !leadership.borrow().is_self {
+                self.memo.handovers = Handovers::default();
+            }
             if leadership.wait_for(|leadership| leadership.is_self).await.is_err() {
                 return;
             }
@@ -221,16 +221,11 @@ impl Reconciler {
     /// Returns the leaving nodes that have data to hand over, including those that are restarting.
     async fn handing_over(&mut self) -> BTreeSet<NodeId> {
         let state = self.proposer.state().latest();
-        let waiting = &mut self.memo.handing_over;
+        let mut leaving = Vec::new();
         for (id, node) in state.member_nodes().filter(|(_, node)| !node.is_active()) {
-            match (self.has_handed_over)(node.name.to_string()).await {
-                Some(true) => waiting.remove(&id),
-                Some(false) => waiting.insert(id, Instant::now()),
-                None => None,
-            };
+            leaving.push((id, (self.handover)(node.name.to_string()).await));
         }
-        waiting.retain(|_, heard_at| heard_at.elapsed() < HANDOVER_PATIENCE);
-        waiting.keys().copied().collect()
+        self.memo.handovers.update(&leaving, Instant::now())
     }
 
     /// Asks the cells to release idle agents that belong in another cell, and returns the released

@@ -27,7 +27,8 @@ const OBSTACLES_SHOWN: usize = 8;
 
 /// Returns the services' settings that depend on a site or on the named nodes of it, each with what
 /// to do about it. The records are those of the control group.
-pub type SiteUses = fn(records::Records, &str, &[String]) -> Result<Vec<String>, Refusal>;
+pub type SiteUses =
+    Arc<dyn Fn(records::Records, &str, &[String]) -> Result<Vec<String>, Refusal> + Send + Sync>;
 
 impl ControlHandler {
     pub(super) async fn retire_site(

@@ -150,7 +150,7 @@ pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
-pub use site_renames::{SiteRename, SiteRenameHook};
+pub use site_renames::{SiteRename, SiteRenameHook, SiteUses};
 pub use spans::Span;
 pub use store::Store;
 pub use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};

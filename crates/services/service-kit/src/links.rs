@@ -126,6 +126,8 @@ pub struct Links {
     pub local_copies: Arc<parking_lot::Mutex<Vec<Weak<dyn crate::LocalCopies>>>>,
     /// Every kind of setting that names a site. See `ServiceContext::names_sites`.
     pub site_renames: Arc<parking_lot::Mutex<Vec<crate::SiteRenameHook>>>,
+    /// The same settings, for the retirement of a site.
+    pub site_uses: crate::SiteUses,
 }
 
 /// A reference to another service. It is weak, because every service holds all links.
@@ -423,7 +425,7 @@ pub struct StoredFile {
     pub path: String,
 }
 
-/// Gives backups access to the files of a cell.
+/// Gives backups and the removal of nodes access to the stored files.
 #[async_trait::async_trait]
 pub trait StoredFiles: Send + Sync {
     /// Returns one page of the files that a cell's records describe, ordered by ID, and the cursor of
@@ -436,6 +438,9 @@ pub trait StoredFiles: Send + Sync {
 
     /// Returns a file's verified bytes, or `None` if it has been deleted.
     async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal>;
+
+    /// Returns true unless each file of this unreachable node is known to have a reachable copy.
+    fn depend_on(&self, node: &str) -> bool;
 }
 
 /// The part of a customer's profile that other services use.

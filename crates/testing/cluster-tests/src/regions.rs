@@ -324,10 +324,17 @@ residency = ["fra", "iad", "sha"]
     let settings = Some(backup::v1::BackupSettings { destination, ..Default::default() });
     let set = backup::v1::SetBackupSettingsRequest { settings, ..Default::default() };
     admin.call(set).await.unwrap();
+    let get = workforce::v1::GetScheduleSettingsRequest {};
+    let mut settings = admin.call(get).await.unwrap().settings;
+    settings.as_mut().unwrap().templates[0].sites = vec!["sha".to_owned()];
+    let set = workforce::v1::SetScheduleSettingsRequest { settings, ..Default::default() };
+    admin.call(set).await.unwrap();
 
     let request = RetireSiteRequest { site: "sha".to_owned(), ..RetireSiteRequest::default() };
     let refused = admin.call(request).await.unwrap_err().to_string();
-    for obstacle in ["/backups on node sha-n1", "channel_account.web-eu.residency"] {
+    for obstacle in
+        ["/backups on node sha-n1", "the shift template", "channel_account.web-eu.residency"]
+    {
         assert!(refused.contains(obstacle), "{refused}");
     }
     let status = status(&env, &dev.nodes()[0]).await;

@@ -5,6 +5,13 @@ from typing import Generic
 from . import api
 from ._rpc import C, ServerStream, Service, Unary
 
+class AddressService(Service[C]):
+    _name = "antiphon.addresses.v1.AddressService"
+    get_addresses = Unary("GetAddresses", api.GetAddressesRequest, api.GetAddressesResponse, repeatable=True)
+    set_public_address = Unary("SetPublicAddress", api.SetPublicAddressRequest, api.SetPublicAddressResponse)
+    set_site_address = Unary("SetSiteAddress", api.SetSiteAddressRequest, api.SetSiteAddressResponse)
+    remove_former_address = Unary("RemoveFormerAddress", api.RemoveFormerAddressRequest, api.RemoveFormerAddressResponse)
+
 class AgentService(Service[C]):
     _name = "antiphon.api.v1.AgentService"
     log_in = Unary("LogIn", api.LogInRequest, api.LogInResponse)
@@ -44,6 +51,7 @@ class ClusterService(Service[C]):
     skip_entry = Unary("SkipEntry", api.SkipEntryRequest, api.SkipEntryResponse)
     remove_node = Unary("RemoveNode", api.RemoveNodeRequest, api.RemoveNodeResponse)
     replace_site = Unary("ReplaceSite", api.ReplaceSiteRequest, api.ReplaceSiteResponse)
+    retire_site = Unary("RetireSite", api.RetireSiteRequest, api.RetireSiteResponse)
     abandon_cell = Unary("AbandonCell", api.AbandonCellRequest, api.AbandonCellResponse)
     drain = Unary("Drain", api.DrainRequest, api.DrainResponse)
     resume = Unary("Resume", api.ResumeRequest, api.ResumeResponse)
@@ -111,6 +119,7 @@ class AttachmentService(Service[C]):
     _name = "antiphon.attachments.v1.AttachmentService"
     create_upload = Unary("CreateUpload", api.CreateUploadRequest, api.CreateUploadResponse, repeatable=True)
     get_download = Unary("GetDownload", api.GetDownloadRequest, api.GetDownloadResponse, repeatable=True)
+    create_upload_check = Unary("CreateUploadCheck", api.CreateUploadCheckRequest, api.CreateUploadCheckResponse, repeatable=True)
     get_attachment_settings = Unary("GetAttachmentSettings", api.GetAttachmentSettingsRequest, api.GetAttachmentSettingsResponse, repeatable=True)
     set_attachment_settings = Unary("SetAttachmentSettings", api.SetAttachmentSettingsRequest, api.SetAttachmentSettingsResponse)
     list_lost_files = Unary("ListLostFiles", api.ListLostFilesRequest, api.ListLostFilesResponse, repeatable=True)
@@ -268,6 +277,7 @@ class ConfigEditorService(Service[C]):
 class ConsoleService(Service[C]):
     _name = "antiphon.console.v1.ConsoleService"
     get_console_info = Unary("GetConsoleInfo", api.GetConsoleInfoRequest, api.GetConsoleInfoResponse, repeatable=True)
+    get_embed_code = Unary("GetEmbedCode", api.GetEmbedCodeRequest, api.GetEmbedCodeResponse, repeatable=True)
     list_names = Unary("ListNames", api.ListNamesRequest, api.ListNamesResponse, repeatable=True)
     set_name = Unary("SetName", api.SetNameRequest, api.SetNameResponse)
 
@@ -354,6 +364,13 @@ class KeyService(Service[C]):
     _name = "antiphon.keys.v1.KeyService"
     create_join_token = Unary("CreateJoinToken", api.CreateJoinTokenRequest, api.CreateJoinTokenResponse)
     rotate_key = Unary("RotateKey", api.RotateKeyRequest, api.RotateKeyResponse)
+
+class SiteService(Service[C]):
+    _name = "antiphon.keys.v1.SiteService"
+    add_site = Unary("AddSite", api.AddSiteRequest, api.AddSiteResponse)
+    list_new_sites = Unary("ListNewSites", api.ListNewSitesRequest, api.ListNewSitesResponse, repeatable=True)
+    cancel_site = Unary("CancelSite", api.CancelSiteRequest, api.CancelSiteResponse)
+    rename_site = Unary("RenameSite", api.RenameSiteRequest, api.RenameSiteResponse)
 
 class KnowledgeService(Service[C]):
     _name = "antiphon.knowledge.v1.KnowledgeService"
@@ -600,6 +617,7 @@ class ScheduleService(Service[C]):
 
 class Services(Generic[C]):
     def __init__(self, caller: C) -> None:
+        self.address: AddressService[C] = AddressService(caller)
         self.agent: AgentService[C] = AgentService(caller)
         self.cluster: ClusterService[C] = ClusterService(caller)
         self.conversation: ConversationService[C] = ConversationService(caller)
@@ -629,6 +647,7 @@ class Services(Generic[C]):
         self.hotline: HotlineService[C] = HotlineService(caller)
         self.incident: IncidentService[C] = IncidentService(caller)
         self.key: KeyService[C] = KeyService(caller)
+        self.site: SiteService[C] = SiteService(caller)
         self.knowledge: KnowledgeService[C] = KnowledgeService(caller)
         self.migration: MigrationService[C] = MigrationService(caller)
         self.quality: QualityService[C] = QualityService(caller)

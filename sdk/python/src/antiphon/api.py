@@ -122,6 +122,9 @@ IncidentState = Literal["INCIDENT_STATE_UNSPECIFIED", "INCIDENT_STATE_REPORTED",
     "INCIDENT_STATE_SCHEDULED", "INCIDENT_STATE_OPEN", "INCIDENT_STATE_RESOLVED"]
 FollowUpState = Literal["FOLLOW_UP_STATE_UNSPECIFIED", "FOLLOW_UP_STATE_PENDING",
     "FOLLOW_UP_STATE_UNREACHABLE", "FOLLOW_UP_STATE_QUEUED"]
+NewSiteState = Literal["NEW_SITE_STATE_UNSPECIFIED", "NEW_SITE_STATE_WAITING",
+    "NEW_SITE_STATE_EXPIRED", "NEW_SITE_STATE_UNREACHABLE", "NEW_SITE_STATE_COPYING",
+    "NEW_SITE_STATE_READY"]
 ArticleState = Literal["ARTICLE_STATE_UNSPECIFIED", "ARTICLE_STATE_DRAFT",
     "ARTICLE_STATE_IN_REVIEW", "ARTICLE_STATE_PUBLISHED"]
 ArticleAction = Literal["ARTICLE_ACTION_UNSPECIFIED", "ARTICLE_ACTION_SUBMIT",
@@ -309,6 +312,45 @@ CallEventKind = Literal["KIND_UNSPECIFIED", "KIND_QUEUED", "KIND_RETURNED", "KIN
     "KIND_RECONNECTED"]
 StepKind = Literal["KIND_UNSPECIFIED", "KIND_QUEUE", "KIND_MENU", "KIND_VOICEMAIL", "KIND_FORWARD",
     "KIND_HANG_UP"]
+
+class Addresses(Model):
+    public_url: str = ""
+    is_public_url_set: bool = False
+    sites: Sequence[SiteAddress] = ()
+    former_urls: Sequence[str] = ()
+
+class SiteAddress(Model):
+    site: str = ""
+    url: str = ""
+    is_own: bool = False
+    has_nodes: bool = False
+
+class GetAddressesRequest(Model): ...
+
+class GetAddressesResponse(Model):
+    addresses: Addresses = UNSET
+
+class SetPublicAddressRequest(Model):
+    request_id: str = ""
+    url: str = ""
+
+class SetPublicAddressResponse(Model):
+    addresses: Addresses = UNSET
+
+class SetSiteAddressRequest(Model):
+    request_id: str = ""
+    site: str = ""
+    url: str = ""
+
+class SetSiteAddressResponse(Model):
+    addresses: Addresses = UNSET
+
+class RemoveFormerAddressRequest(Model):
+    request_id: str = ""
+    url: str = ""
+
+class RemoveFormerAddressResponse(Model):
+    addresses: Addresses = UNSET
 
 class FieldLimit(Model):
     required: bool = False
@@ -648,6 +690,7 @@ class GetStatusResponse(Model):
     wall_ms: int = 0
     abandoned_cells: Sequence[AbandonedCell] = ()
     notes: Sequence[str] = ()
+    retirement: Retirement = UNSET
 
 class AbandonedCell(Model):
     cell: str = ""
@@ -676,6 +719,16 @@ class NodeView(Model):
     identity_conflict: IdentityConflict = "IDENTITY_CONFLICT_UNSPECIFIED"
     unconfirmed_wall_ms: int = 0
     cannot_restart: bool = False
+    copying: CopyProgress = UNSET
+
+class CopyProgress(Model):
+    groups: int = 0
+    groups_copied: int = 0
+    received_bytes: int = 0
+    total_bytes: int = 0
+    archive_copied: bool = False
+    archived_conversations: int = 0
+    error: str = ""
 
 class DrillView(Model):
     started_wall_ms: int = 0
@@ -804,6 +857,7 @@ class ApplyRoutingConfigRequest(Model):
     expected_version: int = 0
     dry_run: bool = False
     requested_by: str = ""
+    renamed_sites: Mapping[str, str] = EMPTY
 
 class ApplyRoutingConfigResponse(Model):
     version: int = 0
@@ -1099,6 +1153,25 @@ class ReplaceSiteResponse(Model):
     nodes: Sequence[str] = ()
     replacements: Sequence[VoterReplacement] = ()
     cells: Sequence[str] = ()
+
+class RetireSiteRequest(Model):
+    request_id: str = ""
+    site: str = ""
+    successor: str = ""
+    dry_run: bool = False
+    requested_by: str = ""
+
+class RetireSiteResponse(Model):
+    successor: str = ""
+    nodes: Sequence[str] = ()
+    accounts: Sequence[str] = ()
+    agents: int = 0
+    remaining_sites: int = 0
+
+class Retirement(Model):
+    site: str = ""
+    successor: str = ""
+    progress: str = ""
 
 class VoterReplacement(Model):
     group: str = ""
@@ -1516,6 +1589,7 @@ class SiteView(Model):
     failed_over: bool = False
     kpis: Kpis = UNSET
     waiting_asynchronous: int = 0
+    holds_copy: bool = False
 
 class DrainedView(Model):
     requested_by: str = ""
@@ -2004,6 +2078,12 @@ class CreateUploadRequest(Model):
 
 class CreateUploadResponse(Model):
     path: str = ""
+
+class CreateUploadCheckRequest(Model): ...
+
+class CreateUploadCheckResponse(Model):
+    path: str = ""
+    size_bytes: int = 0
 
 class GetDownloadRequest(Model):
     conversation_id: str = ""
@@ -3321,6 +3401,14 @@ class GetConsoleInfoResponse(Model):
     wall_ms: int = 0
     company_name: str = ""
     pages_version: str = ""
+    public_url: str = ""
+
+class GetEmbedCodeRequest(Model):
+    account: str = ""
+
+class GetEmbedCodeResponse(Model):
+    html: str = ""
+    content_security_policy: str = ""
 
 class Name(Model):
     kind: NameKind = "NAME_KIND_UNSPECIFIED"
@@ -4140,6 +4228,53 @@ class RotateKeyRequest(Model):
 class RotateKeyResponse(Model):
     key_id: int = 0
     pending_nodes: Sequence[str] = ()
+
+class AddSiteRequest(Model):
+    request_id: str = ""
+    site: str = ""
+    host: str = ""
+    name: str = ""
+    time_zone: str = ""
+
+class AddSiteResponse(Model):
+    command: str = ""
+    site: NewSite = UNSET
+    peer_addresses: Sequence[str] = ()
+    files: Sequence[str] = ()
+
+class NewSite(Model):
+    site: str = ""
+    state: NewSiteState = "NEW_SITE_STATE_UNSPECIFIED"
+    host: str = ""
+    api_port: int = 0
+    peer_port: int = 0
+    expires_wall_ms: int = 0
+    copying: CopyProgress = UNSET
+    files_to_copy: int | None = None
+    public_host: str = ""
+    ip_addresses: Sequence[str] = ()
+    is_published: bool = False
+
+class ListNewSitesRequest(Model): ...
+
+class ListNewSitesResponse(Model):
+    sites: Sequence[NewSite] = ()
+    sites_without_address: Sequence[str] = ()
+
+class CancelSiteRequest(Model):
+    request_id: str = ""
+    site: str = ""
+
+class CancelSiteResponse(Model):
+    is_in_routing_config: bool = False
+
+class RenameSiteRequest(Model):
+    request_id: str = ""
+    site: str = ""
+    new_site: str = ""
+    name: str = ""
+
+class RenameSiteResponse(Model): ...
 
 class Markup(Model):
     kind: MarkupKind = "MARKUP_KIND_UNSPECIFIED"

@@ -133,8 +133,8 @@ async fn only_allowed_origins_can_call() {
     let (status, headers) =
         http_call(drain_request("application/grpc-web").header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!((status, headers["grpc-status"].as_bytes()), (StatusCode::OK, &b"3"[..]));
-    let exposed = "antiphon-session,antiphon-reason,antiphon-customer-text-bin,retry-after,\
-                   grpc-status,grpc-message,grpc-status-details-bin";
+    let exposed = "x-request-id,antiphon-session,antiphon-reason,antiphon-customer-text-bin,\
+                   retry-after,grpc-status,grpc-message,grpc-status-details-bin";
     assert_eq!(headers["access-control-expose-headers"], exposed);
     // A page that uses DNS rebinding sends its own name as the origin, and a `text/plain` body
     // needs no preflight. Both must be rejected.

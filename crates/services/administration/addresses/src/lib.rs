@@ -47,7 +47,8 @@ pub async fn register(
     port: Option<ApiPort>,
 ) -> io::Result<AddressService> {
     registry.serve(&v1::SCHEMA, &[handlers::declare], context.clone());
-    context.names_sites(upkeep::rename_site);
+    // The address book drops a retired site by itself.
+    context.names_sites(upkeep::rename_site, |_, _| None);
     let (configured, is_configured) = watch::channel(false);
     let upkeep = upkeep::run(context.clone(), configured);
     let upkeep = context.stop.clone().run_until_cancelled_owned(upkeep);

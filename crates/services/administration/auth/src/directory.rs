@@ -27,16 +27,15 @@ pub fn invited_users(context: &ServiceContext) -> Result<BTreeSet<String>, Refus
     Ok(users.filter(|user| !user.disabled && !user.has_joined()).map(|user| user.name).collect())
 }
 
-/// Returns a message for each enabled supervisor whose access is limited by naming this site.
-///
-/// # Errors
-/// Returns `INTERNAL` if a stored user is corrupt.
-pub fn uses_of_site(control: &service_kit::Snapshot, site: &str) -> Result<Vec<String>, Refusal> {
-    let users = control.all::<User>()?.into_iter().map(|user| user.value);
-    let limited = users.filter(|user| !user.disabled && user.sites.iter().any(|own| own == site));
-    let describe =
-        |user: User| format!("user {} supervises the site: change their sites", user.name);
-    Ok(limited.map(describe).collect())
+/// Declares the sites that a supervisor is limited to.
+pub(crate) fn declare_sites(context: &ServiceContext) {
+    context.names_sites::<User>(
+        |user, rename| rename.apply(&mut user.sites),
+        |user, _| {
+            let message = format!("user {} supervises the site: change their sites", user.name);
+            (!user.disabled).then_some(message)
+        },
+    );
 }
 
 struct LocalUsers(ServiceContext);

@@ -59,7 +59,7 @@ use service_kit::{
 use tokio::sync::watch;
 
 pub use api_keys::SCOPES;
-pub use directory::{invited_users, staff_directory, uses_of_site};
+pub use directory::{invited_users, staff_directory};
 pub use first_admin::{has_had_admin, needs_first_admin};
 pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
@@ -105,7 +105,7 @@ pub async fn register(
     deps: AuthDeps,
 ) -> io::Result<Arc<dyn ports::Authenticator>> {
     service_kit::use_links!(registry, context.links, [channels, customers]);
-    context.names_sites::<stored::User>(|user, rename| rename.apply(&mut user.sites));
+    directory::declare_sites(context);
     let oidc = context.config.borrow().oidc.clone();
     let auth = Arc::new(Auth {
         context: context.clone(),

@@ -173,16 +173,22 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc<dyn Replicas>) {
     service_kit::use_links!(registry, context.links, [stored_files]);
-    context.names_sites::<stored::Settings>(|record, rename| {
-        if let Some(settings) = &mut record.settings {
-            rename_site(&mut settings.destination, &mut settings.cells, rename);
-        }
-    });
-    context.names_sites::<stored::ExportSettings>(|record, rename| {
-        if let Some(settings) = &mut record.settings {
-            rename_site(&mut settings.destination, &mut settings.cells, rename);
-        }
-    });
+    context.names_sites::<stored::Settings>(
+        |record, rename| {
+            if let Some(settings) = &mut record.settings {
+                rename_site(&mut settings.destination, &mut settings.cells, rename);
+            }
+        },
+        model::use_of_site,
+    );
+    context.names_sites::<stored::ExportSettings>(
+        |record, rename| {
+            if let Some(settings) = &mut record.settings {
+                rename_site(&mut settings.destination, &mut settings.cells, rename);
+            }
+        },
+        |_, _| Some("a destination of the data export is at the site: change it".to_owned()),
+    );
     start(context, registry, replicas);
 }
 

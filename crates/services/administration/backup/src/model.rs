@@ -143,6 +143,16 @@ pub fn uses_of_nodes(
     Ok(used.map(describe).collect())
 }
 
+/// Returns a message if a destination lists the site. [`uses_of_nodes`] reports a node's own directory.
+pub(crate) fn use_of_site(record: &Settings, site: &str) -> Option<String> {
+    let settings = record.settings.as_ref()?;
+    let of_cells = settings.cells.iter().flat_map(|cell| &cell.destination);
+    let used = of_cells.chain(&settings.destination).find(|used| {
+        (used.shared || is_bucket(used)) && used.sites.iter().any(|own| own == site)
+    })?;
+    Some(format!("the backup destination {} lists the site: change its sites", used.url))
+}
+
 impl BackupSettings {
     pub(crate) fn destination_of(&self, group: u32) -> Option<&Destination> {
         let own = self.cells.iter().find(|own| own.cell == group_name(group));

@@ -102,6 +102,10 @@ impl Replicas for World {
 
 #[async_trait::async_trait]
 impl StoredFiles for World {
+    fn depend_on(&self, _: &str) -> bool {
+        false
+    }
+
     /// Returns pages of two files.
     fn list(&self, _: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
         let file =

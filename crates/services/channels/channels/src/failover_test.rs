@@ -470,3 +470,24 @@ async fn mailbox_on_a_web_channel_gives_no_proof_and_counts_as_unverified() {
     node.receive(WEB, answer).await;
     assert!(is_stored(&node, &UnverifiedAccess::of_conversation(&node.context, "c1-1")).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn breaker_of_a_site_that_has_left_is_neither_shown_nor_counted() {
+    let node = Fixture::start().await;
+    let chat = async || {
+        let channels = node.call(ListChannelsRequest::default()).await.unwrap().channels;
+        channels.into_iter().find(|channel| channel.account == CHAT).unwrap()
+    };
+    let has_gauge = || format!("{:?}", node.registry.metrics.gather()).contains("\"iad\"");
+    node.world.provider(CHAT, |provider| provider.cut.insert("iad"));
+    wait(70).await;
+    assert_eq!(chat().await.health(), ChannelHealth::Degraded);
+    assert!(has_gauge());
+
+    node.cluster.nodes.lock().retain(|member| member.site != "iad");
+    wait(2).await;
+    let channel = chat().await;
+    assert_eq!(channel.health(), ChannelHealth::Up);
+    assert!(channel.sites.iter().all(|state| state.site != "iad"));
+    assert!(!has_gauge());
+}

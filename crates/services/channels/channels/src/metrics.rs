@@ -92,7 +92,7 @@ impl Metrics {
         self.outbound.with_label_values(&[account, result]).inc();
     }
 
-    /// Removes every gauge's series, so that those of a changed account do not linger.
+    /// Removes every gauge's series, so that those of a changed account or a former site do not linger.
     pub(crate) fn reset_gauges(&self) {
         self.up.reset();
         self.site_state.reset();

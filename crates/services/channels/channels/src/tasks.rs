@@ -1,6 +1,6 @@
 //! The background loops of each account. A node without accounts only reads its local replica.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,14 +24,18 @@ const POLL_DELAY_MAX: Duration = Duration::from_secs(300);
 /// Runs each account's loops, and restarts them when its settings change.
 pub(crate) async fn supervise(service: Arc<Service>) {
     let mut running = BTreeMap::new();
+    let mut known_sites = BTreeSet::new();
     loop {
         let accounts = service.context.store.local_control().all::<Account>().unwrap_or_default();
         let key = |account: &Stored<Account>| (account.value.name.clone(), account.revision);
         let before = running.len();
         running.retain(|known, _| accounts.iter().any(|account| key(account) == *known));
-        if running.len() != before {
+        let nodes = service.context.cluster.nodes();
+        let sites = BTreeSet::from_iter(nodes.into_iter().map(|node| node.site));
+        if running.len() != before || !sites.is_superset(&known_sites) {
             service.metrics.reset_gauges();
         }
+        known_sites = sites;
         let exists = |name: &String| accounts.iter().any(|account| account.value.name == *name);
         service.locals.lock().retain(|name, _| exists(name));
         for account in &accounts {

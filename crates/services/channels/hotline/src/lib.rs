@@ -24,8 +24,6 @@ use service_kit::{Registry, ServiceContext};
 
 use crate::redirector::Redirector;
 
-pub use settings::uses_of_site;
-
 service_kit::include_messages!("antiphon.hotline", stored);
 
 /// The state of the service on one node. Cheap to clone.
@@ -58,7 +56,9 @@ pub fn register(
     listen: Option<SocketAddr>,
 ) -> io::Result<()> {
     service_kit::use_links!(registry, context.links, [incidents]);
-    context.names_sites(settings::rename_site);
+    context.names_sites(settings::rename_site, |hotline, _| {
+        Some(format!("hotline {} sends calls to the site: remove that target", hotline.account))
+    });
     let socket = listen.map(bind).transpose()?;
     let address = socket.as_ref().map(UdpSocket::local_addr).transpose()?;
     let hotlines = Hotlines::new(context, address);

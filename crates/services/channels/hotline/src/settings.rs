@@ -46,21 +46,6 @@ service_kit::declare_handlers!(|service: &Hotlines, request, call| {
     v1::DeleteHotlineRequest => delete(&service.context.store, request, call).await,
 });
 
-/// Returns a message for each hotline that sends calls to the site.
-///
-/// # Errors
-/// Fails if a hotline is corrupt.
-pub fn uses_of_site(control: &service_kit::Snapshot, site: &str) -> Result<Vec<String>, Refusal> {
-    let mut uses = Vec::new();
-    for Stored { value: hotline, .. } in control.all::<Hotline>()? {
-        if hotline.decode_settings()?.targets.iter().any(|target| target.site == site) {
-            let account = hotline.account;
-            uses.push(format!("hotline {account} sends calls to the site: remove that target"));
-        }
-    }
-    Ok(uses)
-}
-
 async fn read_all(store: &Store) -> Result<Vec<Stored<Hotline>>, Refusal> {
     let scan = Scan::prefix(Hotline::KIND, Order::Id, "");
     Ok(store.scan(CONTROL_GROUP, scan).await?.items)

@@ -57,7 +57,6 @@ use service_kit::{Registry, ServiceContext};
 pub use health::METRICS;
 pub use prompt_wav::{PromptWav, to_prompt_wav};
 pub use prompts::UPLOAD_BYTES_MAX;
-pub use servers::uses_of_site;
 
 service_kit::include_messages!("antiphon.voice", stored);
 

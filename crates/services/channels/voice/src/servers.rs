@@ -37,15 +37,6 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::GetAsteriskConfigRequest => config_files(&service.context, request).await,
 });
 
-/// Returns a message if the site has an Asterisk.
-///
-/// # Errors
-/// Fails if its record is corrupt.
-pub fn uses_of_site(control: &service_kit::Snapshot, site: &str) -> Result<Vec<String>, Refusal> {
-    let message = "the site has a phone server: move its calls to another site, and delete it";
-    Ok(Vec::from_iter(control.get::<ServerRecord>(site)?.map(|_| message.to_owned())))
-}
-
 /// How to reach one site's Asterisk. It has no `Debug`, because of the password.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Server {
@@ -64,7 +55,10 @@ fn password_name(site: &str) -> String {
 
 /// Makes a site's Asterisk and its password move with the site's ID.
 pub(crate) fn follow_site_renames(context: &ServiceContext) {
-    context.names_sites::<ServerRecord>(|record, rename| rename.apply([&mut record.site]));
+    context.names_sites::<ServerRecord>(
+        |record, rename| rename.apply([&mut record.site]),
+        |_, _| Some("the site has a phone server: move its calls, and delete it".to_owned()),
+    );
     let vault = context.vault.clone();
     context.links.site_renames.lock().push(Box::new(move |rename, records, writes| {
         let former = password_name(rename.from);

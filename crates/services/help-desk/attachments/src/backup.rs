@@ -23,6 +23,10 @@ impl StoredFiles for Attachments {
         Ok((files.collect(), page.next_cursor))
     }
 
+    fn depend_on(&self, node: &str) -> bool {
+        self.stranded_files().is_none_or(|stranded| stranded.contains_key(node))
+    }
+
     async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal> {
         let store = &self.context.store;
         let key = id.to_owned();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
-use service_kit::{ClusterNode, Entity as _, ProblemSource, Quota};
+use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, ProblemSource, Quota};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry, register};
 use types::ids::AccountId;
 use types::routing_config::Residency;
@@ -42,6 +42,9 @@ pub(crate) struct Finding {
     pub(crate) inputs: ReplicationInputs,
     /// The number of files that have too few copies.
     pub(crate) short_files: u64,
+    /// For each unreachable node, the number of its files that no reachable node holds. `None` if a
+    /// cell could not be checked.
+    pub(crate) stranded_files: Option<BTreeMap<String, u64>>,
     /// Why copying failed, if it was tried.
     pub(crate) error: Option<String>,
 }
@@ -107,11 +110,44 @@ impl Attachments {
         }
     }
 
+    /// Returns [`Finding::stranded_files`], if they have been counted since the last change.
+    pub(crate) fn stranded_files(&self) -> Option<BTreeMap<String, u64>> {
+        let now = self.inputs();
+        let latest = self.health.latest.lock().clone();
+        let counted = latest.filter(|finding| finding.inputs == now);
+        counted.and_then(|finding| finding.stranded_files).or_else(|| {
+            let sees_all = now.cells.iter().all(|cell| self.context.store.replica(*cell).is_some());
+            (sees_all && !self.knows_files(&now.cells)).then(BTreeMap::new)
+        })
+    }
+
+    /// Describes the stranded files. All nodes count the same ones, so only the control leader does.
+    fn stranded_problems(&self) -> Vec<String> {
+        if !self.context.store.replica(CONTROL_GROUP).is_some_and(|own| own.is_leader()) {
+            return Vec::new();
+        }
+        let describe = |(node, count): (String, u64)| {
+            format!(
+                "{} no reachable copy without {node}: start that node, because removing it or \
+                 retiring its site waits only ten minutes for it",
+                files_have(count)
+            )
+        };
+        self.stranded_files().into_iter().flatten().map(describe).collect()
+    }
+
     /// Returns false if this node knows of no file at all.
     fn knows_files(&self, cells: &[u32]) -> bool {
         let mut replicas = (cells.iter()).filter_map(|cell| self.context.store.replica(*cell));
         self.local.used_bytes() > 0
             || replicas.any(|replica| replica.records().usage_of(File::KIND).records > 0)
+    }
+}
+
+fn files_have(count: u64) -> String {
+    match count {
+        1 => "1 file has".to_owned(),
+        count => format!("{count} files have"),
     }
 }
 
@@ -121,10 +157,7 @@ impl ProblemSource for Attachments {
         let latest = self.health.latest.lock().clone();
         let problem = match latest {
             Some(finding) if finding.short_files > 0 => {
-                let subject = match finding.short_files {
-                    1 => "1 file has".to_owned(),
-                    count => format!("{count} files have"),
-                };
+                let subject = files_have(finding.short_files);
                 let state = finding.error.unwrap_or("copying is in progress".to_owned());
                 Some(format!("{subject} too few copies: {state}"))
             }
@@ -137,7 +170,7 @@ impl ProblemSource for Attachments {
              log; free up space or enlarge the disk"
                 .to_owned()
         });
-        problem.into_iter().chain(full_disk).collect()
+        problem.into_iter().chain(full_disk).chain(self.stranded_problems()).collect()
     }
 
     fn quotas(&self) -> Vec<Quota> {

@@ -35,7 +35,7 @@ fn page_of_files() -> Scan {
 }
 
 impl File {
-    fn belongs_on_disks(&self) -> bool {
+    pub(crate) fn belongs_on_disks(&self) -> bool {
         self.is_complete && !self.in_bucket && !self.is_inline
     }
 

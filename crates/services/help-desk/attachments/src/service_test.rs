@@ -789,6 +789,30 @@ async fn leaving_node_may_be_removed_only_once_its_files_are_elsewhere() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn files_that_only_an_unreachable_node_holds_are_counted() {
+    let cluster = Cluster::start();
+    cluster.set_members(&["fra"]);
+    cluster.put(0).await.unwrap();
+    let is_needed = || service_kit::StoredFiles::depend_on(&*cluster.nodes[1], "fra");
+    let set_reachable = |value| cluster.node.cluster.nodes.lock()[0].is_reachable = value;
+
+    let iad = cluster.world.running.lock().remove("iad").unwrap();
+    cluster.set_members(&["fra", "iad"]);
+    set_reachable(false);
+    assert!(is_needed(), "files that are not counted yet may be stranded");
+    sleep(Duration::from_secs(5)).await;
+    assert!(is_needed());
+    assert!(cluster.problems(1).concat().contains("1 file has no reachable copy without fra"));
+
+    cluster.world.running.lock().insert("iad".to_owned(), iad);
+    set_reachable(true);
+    sleep(Duration::from_secs(30)).await;
+    set_reachable(false);
+    sleep(Duration::from_secs(5)).await;
+    assert!(!is_needed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn join_is_a_problem_at_once_and_until_the_files_have_a_second_copy() {
     let cluster = Cluster::start();
     cluster.set_members(&["fra"]);

@@ -76,12 +76,26 @@ enum Pass {
 struct Tally {
     repairs: u64,
     short_files: u64,
+    /// See [`Finding::stranded_files`].
+    stranded_files: BTreeMap<String, u64>,
     /// The local files that are kept although they have no record.
     unknown_files: usize,
     /// Why a repair failed.
     repair_error: Option<String>,
     /// Why the files of a cell could not be checked.
     cell_error: Option<String>,
+}
+
+impl Tally {
+    /// Counts a file for each of its holders among `nodes`, if none of them is reachable.
+    fn count_stranded(&mut self, file: &File, nodes: &[ClusterNode]) {
+        let holders = || nodes.iter().filter(|node| file.holders.contains(&node.name));
+        if file.belongs_on_disks() && !holders().any(|node| node.is_reachable) {
+            for node in holders() {
+                *self.stranded_files.entry(node.name.clone()).or_default() += 1;
+            }
+        }
+    }
 }
 
 /// Returns the time until the next sweep, after one that left no work undone.
@@ -198,6 +212,7 @@ impl Attachments {
             self.health.publish(Finding {
                 inputs: inputs.clone(),
                 short_files: tally.short_files,
+                stranded_files: tally.cell_error.is_none().then(|| tally.stranded_files.clone()),
                 error: tally.repair_error.clone(),
             });
         }
@@ -283,6 +298,10 @@ impl Attachments {
         let mut pages = self.context.store.pages(cell, scan);
         while let Some(mut files) = pages.next_page::<File>().await? {
             files.retain(|file| !file.value.is_inline);
+            let nodes = self.context.cluster.nodes();
+            for file in &files {
+                tally.count_stranded(&file.value, &nodes);
+            }
             let recorded = files.iter().map(|file| file.value.blob.clone()).collect();
             let repairs = self.inspect(cell, files, unneeded).await?;
             self.remove_unneeded(recorded, unneeded).await?;

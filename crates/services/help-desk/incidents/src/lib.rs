@@ -56,10 +56,19 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     service_kit::use_links!(registry, context.links, [channels, customers]);
-    context.names_sites::<stored::IncidentRecord>(|incident, rename| {
-        let scope = incident.details.iter_mut().flat_map(|details| &mut details.scope);
-        rename.apply(scope.flat_map(|scope| &mut scope.sites));
-    });
+    context.names_sites::<stored::IncidentRecord>(
+        |incident, rename| {
+            let scope = incident.details.iter_mut().flat_map(|details| &mut details.scope);
+            rename.apply(scope.flat_map(|scope| &mut scope.sites));
+        },
+        |incident, site| {
+            // The incident about the site's own outage ends when its last node is removed.
+            let ends = incident.source.as_ref().is_some_and(|source| source.site == site);
+            let id = model::public_id(incident.number);
+            (!ends && incident.state() != v1::IncidentState::Resolved)
+                .then(|| format!("incident {id} covers the site: change its scope, or resolve it"))
+        },
+    );
     let service =
         Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;

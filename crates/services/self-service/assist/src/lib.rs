@@ -48,9 +48,16 @@ struct Assist {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [dialogues]);
-    context.names_sites::<stored::Settings>(|settings, rename| {
-        rename.apply(settings.endpoints.iter_mut().flat_map(|endpoint| &mut endpoint.sites));
-    });
+    context.names_sites::<stored::Settings>(
+        |settings, rename| {
+            rename.apply(settings.endpoints.iter_mut().flat_map(|endpoint| &mut endpoint.sites));
+        },
+        |settings, site| {
+            let mut endpoints = settings.endpoints.iter();
+            let name = &endpoints.find(|found| found.sites.iter().any(|own| own == site))?.name;
+            Some(format!("the model endpoint {name} lists the site: change its sites"))
+        },
+    );
     let assist = Assist::start(context, &registry.metrics);
     registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }

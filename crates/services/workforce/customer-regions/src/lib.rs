@@ -35,10 +35,17 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [history]);
-    context.names_sites::<stored::Profile>(|profile, rename| rename.apply([&mut profile.region]));
-    context.names_sites::<stored::Estimates>(|estimates, rename| {
-        rename.apply(estimates.regions.iter_mut().map(|estimate| &mut estimate.region));
-    });
+    context.names_sites::<stored::Profile>(
+        |profile, rename| rename.apply([&mut profile.region]),
+        |_, site| Some(format!("the customer region {site} has a profile: delete it")),
+    );
+    context.names_sites::<stored::Estimates>(
+        |estimates, rename| {
+            rename.apply(estimates.regions.iter_mut().map(|estimate| &mut estimate.region));
+        },
+        // They are history, and are shown only for a site or a profile that exists.
+        |_, _| None,
+    );
     let service = Arc::new(Service { context: context.clone() });
     let link: Arc<dyn Regions> = service.clone();
     context.links.regions.set(&link);

@@ -96,7 +96,10 @@ pub fn register(
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
 ) {
-    context.names_sites::<stored::Subscription>(|report, rename| rename.apply(&mut report.sites));
+    context.names_sites(subscriptions::rename_site, |report, _| {
+        let name = &report.name;
+        Some(format!("the report subscription {name} is limited to the site: change or delete it"))
+    });
     install(context, registry, staff, placement);
 }
 

@@ -47,6 +47,20 @@ service_kit::entity!(|queued| QueuedReport {
     expires_at_ms: queued.wall_ms + 7 * DAY_MS,
 });
 
+/// Renames a site in a subscription's filters, and in the limits of its owner.
+pub(crate) fn rename_site(subscription: &mut Subscription, rename: service_kit::SiteRename<'_>) {
+    rename.apply(&mut subscription.sites);
+    // Settings that cannot be decoded are reported wherever they are used.
+    if let Ok(mut settings) = ReportSubscription::decode(&*subscription.settings) {
+        let filters = settings.query.iter_mut().flat_map(|query| &mut query.filters);
+        let of_sites = filters.filter(|filter| {
+            matches!(filter.property(), v1::ReportGrouping::Site | v1::ReportGrouping::Region)
+        });
+        rename.apply(of_sites.flat_map(|filter| &mut filter.values));
+        subscription.settings = settings.encode_to_vec().into();
+    }
+}
+
 impl Subscription {
     fn view(&self) -> Result<ReportSubscription, Refusal> {
         let settings = ReportSubscription::decode(&*self.settings);

@@ -40,10 +40,17 @@ struct Workforce {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     service_kit::use_links!(registry, context.links, [coaching, forecasts, history]);
-    context.names_sites::<stored::SettingsRecord>(|record, rename| {
-        let templates = record.settings.iter_mut().flat_map(|settings| &mut settings.templates);
-        rename.apply(templates.flat_map(|template| &mut template.sites));
-    });
+    context.names_sites::<stored::SettingsRecord>(
+        |record, rename| {
+            let templates = record.settings.iter_mut().flat_map(|settings| &mut settings.templates);
+            rename.apply(templates.flat_map(|template| &mut template.sites));
+        },
+        |record, site| {
+            let mut templates = record.settings.as_ref()?.templates.iter();
+            let name = &templates.find(|found| found.sites.iter().any(|own| own == site))?.name;
+            Some(format!("the shift template {name} lists the site: change or delete it"))
+        },
+    );
     serve(&Arc::new(Workforce { context: context.clone(), staff }), registry);
 }
 

@@ -78,8 +78,10 @@ pub(super) async fn run(inbox: Arc<Inbox>) {
 /// Syncs a live chat until it is dropped. A sync that fails is made up for by the next one.
 async fn sync_chat(service: Shared, conversation_id: String) {
     loop {
-        service.context.tolerate("sync a live chat", service.sync(&conversation_id).await);
+        // The pause comes first, because a chat that the viewer has just accepted is not theirs
+        // until its ticket has followed.
         sleep(CHAT_SYNC_PAUSE).await;
+        service.context.tolerate("sync a live chat", service.sync(&conversation_id).await);
     }
 }
 
