@@ -280,9 +280,11 @@ impl<'a> VerifiedDirectory<'a> {
             return Err(RecoverError::NoCluster);
         }
         // Data from a cell that this node had left or was still joining is incomplete and does not
-        // count.
+        // count. A damaged cell does, because only the operator may give it up.
         let has = |id: CellId| {
-            let is_started = |found: &VerifyReport| found.last + found.uncommitted > 0;
+            let is_started = |found: &VerifyReport| {
+                found.last + found.uncommitted > 0 || found.violation.is_some()
+            };
             has_replica(state, id, node)
                 && report.groups.iter().any(|found| found.group == id.0 && is_started(found))
         };

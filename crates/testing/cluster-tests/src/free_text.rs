@@ -51,6 +51,8 @@ const NOT_FREE_TEXT: &[&str] = &[
 /// Single fields that this test does not write.
 const EXEMPT: &[&str] = &[
     // These have a fixed syntax.
+    "ApplyRoutingConfigRequest.renamed_sites.key",
+    "ApplyRoutingConfigRequest.renamed_sites.value",
     "BargeRequest.attachments.id",
     "OpenRequest.attachments.id",
     "ReplyRequest.attachments.id",
