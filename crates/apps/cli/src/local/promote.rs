@@ -65,7 +65,7 @@ pub fn promote(args: &RecoverArgs, terminal: Terminal) -> Result<Exit, CliError>
         "next, take the servers of {lost} out of DNS; they stop by themselves if they return"
     );
     eprintln!(
-        "then add a new server with `antiphon site add`, or run `antiphon site retire {lost}`"
+        "then run `antiphon site retire {lost}`, and add a new server with `antiphon site add`"
     );
     Ok(Exit::Ok)
 }
