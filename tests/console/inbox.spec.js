@@ -867,10 +867,8 @@ test("a tab's list stays current while another tab with another view holds the s
 });
 
 test("a mail that is not shown updates the counts with at most 400 bytes", async ({ page, cluster, team }) => {
-  const reported = page.waitForResponse(
-    (response) =>
-      response.url().endsWith("SetPresence") && response.request().postDataJSON().focus.viewIds.includes("mine"),
-  );
+  // The view is reported together with the call that lists it, or else by itself.
+  const reported = page.waitForResponse((response) => /"viewIds":\["mine"/.test(response.request().postData()));
   await openInbox(page, cluster, team.agent, "mine");
   await reported;
   await team.mailbox("Clara Jensen").write("Where is it?", { subject: "Late parcel" });
