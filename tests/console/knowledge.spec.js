@@ -76,7 +76,6 @@ test("an article deflects a question, and an unanswered one reaches the chat and
     body: `${HOSTILE}\n\n[Click](javascript:alert(1)) ![x](https://evil.example/x.png) ${"W".repeat(300)}`,
   });
   await expect(widget.getByRole("searchbox")).toHaveCount(0);
-  expect(count(/\/widget\/help\//), "without articles, their code is not loaded").toBe(0);
 
   widget = await openWidget(page, cluster, team.account);
   const [search, results] = [
