@@ -2,8 +2,6 @@
 //!
 //! It is `antiphon recover` with a check that the first site is gone, on a node that may be running.
 
-use std::os::unix::fs::MetadataExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,7 +13,7 @@ use server::TwoSites;
 use tokio::time::timeout;
 
 use super::pause::Pause;
-use super::recover::Plan;
+use super::recover::{Plan, become_owner};
 use super::settings;
 use crate::args::RecoverArgs;
 
@@ -27,7 +25,7 @@ pub fn promote(args: &RecoverArgs, terminal: Terminal) -> Result<Exit, CliError>
     let mut node = args.node.clone();
     // That is where `antiphon start` keeps the configuration.
     let started_in = node.data.as_deref().unwrap_or(super::service::CONFIG_DIR);
-    let saved = Path::new(started_in).join("antiphon.toml");
+    let saved = Path::new(started_in).join(settings::CONFIG_FILE);
     node.config = node.config.or(saved.exists().then_some(saved));
     let layered = settings::load_to_run(&node)?;
     let config = &layered.config;
@@ -90,18 +88,4 @@ async fn lost_site(env: &Env, dir: &Path) -> Result<(String, bool), CliError> {
         return Err(refused(message).with_reason("SITE_REACHABLE").with_hint(hint));
     }
     Ok((voter.site, known.is_archive_complete))
-}
-
-/// Runs this command again as the owner of `dir`, if root has started it. The node could not read
-/// files that root has written.
-#[allow(clippy::disallowed_methods, reason = "the CLI may read its arguments")]
-fn become_owner(dir: &Path) -> Result<(), CliError> {
-    let owner = std::fs::metadata(dir).map_err(|error| CliError::unreadable(dir, &error))?;
-    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
-        return Ok(());
-    }
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args(std::env::args_os().skip(1)).uid(owner.uid()).gid(owner.gid());
-    let error = command.exec();
-    Err(CliError::new(format!("cannot run as the owner of {}: {error}", dir.display())))
 }

@@ -3,6 +3,8 @@
 //! The command reports, for each Raft group and for the files, what survives and what is lost. It changes
 //! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
 use cli_core::date;
@@ -22,6 +24,10 @@ use crate::args::RecoverArgs;
 pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     let layered = settings::load_to_run(&args.node)?;
     let config = &layered.config;
+    let dir = Path::new(&config.node.data_dir);
+    if dir.exists() {
+        become_owner(dir)?;
+    }
     let production = server::production(Threads::default())?;
     let env = production.env();
     super::check_data_format(&production, config.node.data_dir.as_ref())?;
@@ -46,6 +52,20 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     eprintln!("next, start this node: antiphon serve{}", flag.unwrap_or_default());
     super::print_join_steps(config);
     Ok(Exit::Ok)
+}
+
+/// Runs this command again as the owner of `dir`, if root has started it. The node could not read
+/// files that root has written.
+#[allow(clippy::disallowed_methods, reason = "the CLI may read its arguments")]
+pub(super) fn become_owner(dir: &Path) -> Result<(), CliError> {
+    let owner = std::fs::metadata(dir).map_err(|error| CliError::unreadable(dir, &error))?;
+    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
+        return Ok(());
+    }
+    let mut command = std::process::Command::new(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1)).uid(owner.uid()).gid(owner.gid());
+    let error = command.exec();
+    Err(CliError::new(format!("cannot run as the owner of {}: {error}", dir.display())))
 }
 
 /// A recovery that has been shown to the operator.

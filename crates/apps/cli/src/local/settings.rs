@@ -14,11 +14,11 @@ use tempfile::NamedTempFile;
 use crate::args::NodeConfigArgs;
 
 /// The configuration file used when `--config` is not given.
-const DEFAULT_CONFIG_FILE: &str = "antiphon.toml";
+pub(super) const CONFIG_FILE: &str = "antiphon.toml";
 
 /// Returns the path of the configuration file, which may not exist yet.
 pub fn config_path(args: &NodeConfigArgs) -> PathBuf {
-    args.config.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_CONFIG_FILE))
+    args.config.clone().unwrap_or_else(|| PathBuf::from(CONFIG_FILE))
 }
 
 /// The configuration sources of a running process, kept for reloads. The flags stay fixed.

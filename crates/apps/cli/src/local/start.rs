@@ -25,7 +25,6 @@ use crate::args::{NodeConfigArgs, StartArgs};
 use crate::local::settings::{self, ConfigLayers};
 use crate::local::{greeting, is_member, node_failure, process, service};
 
-const CONFIG_FILE: &str = "antiphon.toml";
 const DEFAULT_DIR: &str = "antiphon-data";
 const SITE: &str = "main";
 /// The name of the node at [`SITE`]. It leaves out the site, which is likely to be renamed.
@@ -47,13 +46,13 @@ impl Home {
     fn of_service() -> Self {
         Self {
             dir: service::DATA_DIR.into(),
-            file: Path::new(service::CONFIG_DIR).join(CONFIG_FILE),
+            file: Path::new(service::CONFIG_DIR).join(settings::CONFIG_FILE),
         }
     }
 
     fn in_dir(dir: &Path) -> io::Result<Self> {
         let dir = std::path::absolute(dir)?;
-        Ok(Self { file: dir.join(CONFIG_FILE), dir })
+        Ok(Self { file: dir.join(settings::CONFIG_FILE), dir })
     }
 
     fn load(&self, set: Vec<String>) -> Result<(NodeConfigArgs, LayeredConfig), CliError> {
@@ -486,7 +485,7 @@ mod tests {
     #[test]
     fn flags_are_saved_beside_the_operators_own_lines() {
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join(CONFIG_FILE);
+        let file = dir.path().join(settings::CONFIG_FILE);
         std::fs::write(&file, "# Mine.\n[site]\nname = \"fra\"\n").unwrap();
         let set = set(&flags(None, Some(8000)), &Config::default());
         let node = NodeConfigArgs { config: Some(file.clone()), set, ..NodeConfigArgs::default() };
