@@ -125,8 +125,8 @@ impl Target {
         })
     }
 
-    /// Returns true if the session is a context's, and reaches the cluster with TLS. Any other may go
-    /// through a tunnel, beyond which the cluster's addresses mean something else.
+    /// Returns true if the token comes from a context and every address uses TLS. A plain-text
+    /// address may be a tunnel, and the cluster's own addresses may then lead elsewhere from here.
     pub fn may_save_fallbacks(&self) -> bool {
         let has_tls = |address: &String| self.endpoint(address).starts_with(HTTPS);
         self.context.is_some() && self.addresses.iter().all(has_tls)

@@ -172,8 +172,8 @@ impl Config {
     /// use TLS, or none does. No proxy stands in front of a loopback or a wildcard address.
     #[must_use]
     pub fn origin_at(&self, advertised: &str) -> String {
-        let is_bound = advertised.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified());
-        let has_proxy = self.tls.api == "proxy" && !is_bound && !is_loopback_address(advertised);
+        let is_wildcard = advertised.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified());
+        let has_proxy = self.tls.api == "proxy" && !is_wildcard && !is_loopback_address(advertised);
         address::origin_of(advertised, has_proxy || self.tls.api_mode() != ApiTlsMode::Plain)
     }
 

@@ -86,7 +86,7 @@ pub struct Env {
     pub indexes: Arc<dyn index::IndexFactory>,
     /// The process's resource usage and limits.
     pub usage: Arc<dyn ResourceUsage>,
-    /// The memory from which the sizes of caches and buffers follow.
+    /// The memory limit, which determines the sizes of caches and buffers.
     pub memory: MemoryBudget,
     /// Creates spans for traced requests. Disabled unless the node exports traces.
     pub tracer: Tracer,

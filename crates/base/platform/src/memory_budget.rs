@@ -5,7 +5,7 @@
 
 use crate::ResourceUsage;
 
-/// The memory from which every cache has its full size.
+/// With this much memory or more, every cache has its full size.
 const FULL_BYTES: u64 = 4 << 30;
 /// The memory below which nothing shrinks further, so that the largest request still fits.
 const SMALLEST_BYTES: u64 = FULL_BYTES / 8;

@@ -66,7 +66,7 @@ impl Table {
 /// The traces behind the recent effects of one replica.
 #[derive(Default)]
 pub struct Causes {
-    /// Spares a node that traces nothing the lock.
+    /// False until the first insert, so that a node without traces never takes the lock.
     is_used: AtomicBool,
     table: Mutex<Table>,
 }
@@ -109,8 +109,8 @@ impl Causes {
         Some(self.table.lock().recent(effect)?.trace)
     }
 
-    /// Returns the trace in which the timer of a record fires now. If an untraced write has replaced
-    /// the traced one before that fired, the timer does the work of both, and so continues the trace.
+    /// Notes that a record's timer fires, and returns the trace to continue. A later, untraced
+    /// write inherits the trace only if the timer has not yet fired for the traced write.
     pub fn fire(&self, due: &Record) -> Option<TraceContext> {
         if self.is_empty() {
             return None;

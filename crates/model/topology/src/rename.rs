@@ -24,8 +24,8 @@ impl ControlState {
         self.routing_configs.last()?.config.former_sites.get(former)
     }
 
-    /// Returns the topology as it would be with new IDs for sites, which `renames` has by their
-    /// present ones. Renames that have already happened are skipped.
+    /// Returns the topology after `renames`, which maps each old site ID to its new one. Renames
+    /// that have already happened are skipped.
     ///
     /// # Errors
     /// Refuses unless the cluster has only the renamed site, and has never used the new ID.

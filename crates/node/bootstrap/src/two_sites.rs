@@ -74,6 +74,7 @@ impl Peer {
 
     /// Returns true if the node is running, and can be reached from here.
     pub async fn is_reachable(&self, env: &Env) -> bool {
+        // No cluster has this ID, so every running node answers that it is outside.
         self.is_outside(env, "probe").await
     }
 

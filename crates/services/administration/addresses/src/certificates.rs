@@ -260,7 +260,7 @@ impl Certificates {
         })
     }
 
-    /// Sends a challenge to every node. An order goes on without the nodes that do not confirm it.
+    /// Sends a challenge to every node. A node that does not answer is logged, and skipped.
     async fn announce(&self, host: &str, proof: Vec<u8>) {
         let challenge = Challenge { host: host.to_owned(), proof: proof.into() };
         let request = &Bytes::from(challenge.encode_to_vec());

@@ -6,8 +6,8 @@
 //!
 //! The join token comes last, so the cluster refuses a command that was cut short.
 //!
-//! Invariant: an operator cannot read the settings, so they never decide where the node writes, or
-//! open its admin port.
+//! Invariant: the settings cannot choose where the node writes or open its admin port, because
+//! the operator who pastes the command sees them only in encoded form.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -117,8 +117,8 @@ fn keep_own_words(context: &ServiceContext, mut message: InboundMessage) -> Inbo
 }
 
 impl Service {
-    /// Revokes the credentials that an event brings back. Continues with what is still to be stored
-    /// of it, unless that settles its fate.
+    /// Revokes the credentials that an event brings back. Returns `Continue` with what is left
+    /// to store, or `Break` with the event's fate if nothing is left.
     ///
     /// # Errors
     /// Fails if a revocation does not commit. The provider then delivers the event again.

@@ -194,8 +194,8 @@ impl Attachments {
         }
     }
 
-    /// Starts a sweep if the second of two sites is reachable, but has missed a new file. Otherwise its
-    /// return starts one.
+    /// Starts a sweep if the second of two sites is reachable but has missed a new file. If it is
+    /// unreachable, a sweep starts when it returns.
     pub(crate) async fn complete_copy(&self, file: &File, residency: &Residency) {
         let has_missed = |node: &ClusterNode| {
             node.role == NodeRole::Copy && node.is_reachable && !file.holders.contains(&node.name)
