@@ -79,7 +79,7 @@ services:
       - ./grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/antiphon.yml:ro
       - ../dashboards:/etc/grafana/dashboards:ro
 
-  # A multilingual model for semantic search, which starts only with `--profile embeddings`.
+  # The model for semantic search, which starts only with `--profile embeddings`.
   # See docs/how-to/knowledge-base.md#add-semantic-search.
   embeddings:
     profiles: [embeddings]
@@ -89,7 +89,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     # A text must fit into one batch.
     command: >-
-      ${EMBEDDINGS_MODEL:---hf-repo ggml-org/bge-m3-Q8_0-GGUF:Q8_0}
+      ${EMBEDDINGS_MODEL:---model /models/minilm.gguf}
       --embeddings --host 0.0.0.0 --port 8080 --parallel 4 --ctx-size 8192 --batch-size 2048 --ubatch-size 2048
     environment:
       HF_ENDPOINT: ${HF_ENDPOINT:-https://huggingface.co}

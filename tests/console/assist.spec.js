@@ -39,7 +39,7 @@ async function startModel(signal) {
 
 /** Adds the model in the settings, first with a wrong key, and enables every feature. */
 async function setUp(page, cluster, model) {
-  await signIn(page, cluster.urls.fra, "admin", "/settings/models");
+  await signIn(page, cluster.urls.fra, "admin", "/settings/ai/models");
   const dialog = page.getByRole("dialog");
   const choose = async (name) => {
     await button(page, "Actions for local").click();
@@ -150,7 +150,7 @@ test("an agent without German serves a German customer with a model's help", asy
 
   await test.step("the supervisor sees both languages", async () => {
     const supervisor = await newPerson();
-    await signIn(supervisor, cluster.urls.fra, team.supervisor, `/conversations/${conversationId}`);
+    await signIn(supervisor, cluster.urls.fra, team.supervisor, `/inbox/all/${conversationId}`);
     await expect(message(supervisor, "Where is my suitcase?")).toContainText("Wo ist mein Koffer?");
     await expect(message(supervisor, "It arrives tomorrow.")).toContainText("Sent as Er kommt morgen an.");
   });

@@ -56,7 +56,7 @@ async function chooseAction(page, name) {
 }
 
 test("an admin schedules the data export, and saves its results as CSV", async ({ page, directory, node }) => {
-  await signIn(page, node.url, "ada", "/settings/data-export");
+  await signIn(page, node.url, "ada", "/settings/export");
   await page.getByRole("link", { name: "Configure" }).click();
   await panel(page, "Default destination").getByLabel("Path").fill(directory);
   await press(page, "Save");

@@ -79,8 +79,9 @@ test("a bot answers from an article, collects a field and hands off to an agent"
   });
 
   await test.step("an admin sets up the bot", async () => {
-    await signIn(page, cluster.url, "admin", "/settings/bots");
+    await signIn(page, cluster.url, "admin", "/settings/channels");
     await page.getByRole("link", { name: team.accountName }).click();
+    await page.getByRole("link", { name: "Bot", exact: true }).click();
     await page.getByLabel("Enable the bot").check();
     await button(page, "Add field").click();
     await input(group(page, "Field 1"), "Name").fill("Booking");
@@ -157,15 +158,18 @@ test("outside opening hours, the bot takes a ticket, and a supervisor can queue 
   await send(widget, "Mein Koffer fehlt.");
   await expect(transcript(widget)).toContainText(/das Ticket \S+ angelegt/);
   const filter = { conditions: { accounts: [team.account] } };
-  const { tickets } = await cluster.api("TicketService/ListTickets", { filter });
-  expect(tickets).toMatchObject([{ source: "TICKET_SOURCE_BOT", resolvedWallMs: "0" }]);
+  const { tickets, missingCells } = await cluster.api("TicketService/ListTickets", { filter });
+  expect({ tickets, missingCells }).toMatchObject({
+    tickets: [{ source: "TICKET_SOURCE_BOT", resolvedWallMs: "0" }],
+    missingCells: [],
+  });
   const { entries } = await cluster.api("TicketService/GetTicket", { ticketId: tickets[0].ticketId });
   expect(entries.map(({ text }) => text)).toContain("Mein Koffer fehlt.");
 
   const { conversationId } = await team.openConversation();
-  await signIn(page, cluster.url, team.supervisor, `/conversations/${conversationId}?view=active`);
+  await signIn(page, cluster.url, team.supervisor, `/inbox/live/${conversationId}?tab=active`);
   await expect(page.getByText("With the bot")).toHaveCount(2);
-  await expectAccessible(page, "conversations-bot");
+  await expectAccessible(page, "watched-bot");
   await button(page, "Move to queue").click();
   await button(page.getByRole("dialog"), "Move to queue").click();
   await expect(message(page, "Bot handoff: by a supervisor")).toBeVisible();
@@ -190,7 +194,7 @@ test("the test panel shows what the bot would reply and why, and lists no unansw
   const outcome = async () =>
     (await cluster.api("BotService/TestBot", { account: team.account, text: question })).outcome;
   await expect.poll(outcome).toBe("TEST_OUTCOME_ANSWER");
-  await signIn(page, cluster.url, "admin", `/settings/bots/${team.account}`);
+  await signIn(page, cluster.url, "admin", `/settings/channels/${team.account}/bot`);
 
   const result = await testBot(page, question);
   await expect(result).toContainText("A surfboard flies in the hold.");
@@ -216,7 +220,7 @@ test("an admin builds a procedure from an example, and a verified customer confi
   await cluster.api("BotService/SetBot", { requestId: newId(), account: team.account, bot: { enabled: true } });
 
   await test.step("the example needs only an address and a key", async () => {
-    await signIn(page, cluster.url, "admin", "/settings/procedures");
+    await signIn(page, cluster.url, "admin", "/settings/ai/procedures");
     const examples = page.getByRole("list", { name: "Start from an example" }).getByRole("link");
     await expect(examples).toContainText(["Track a parcel", "Change the delivery address", "Cancel an order"]);
     await expectAccessible(page, "settings-procedures");
@@ -235,7 +239,7 @@ test("an admin builds a procedure from an example, and a verified customer confi
   });
 
   await test.step("a test applies the rules, and calls nothing", async () => {
-    await page.goto(`${cluster.url}/settings/bots/${team.account}`);
+    await page.goto(`${cluster.url}/settings/channels/${team.account}/bot`);
     await expect(await testBot(page, request)).toContainText("the customer is not verified");
     await input(page, "As a verified customer").check();
     const result = await testBot(page, request);
@@ -348,7 +352,7 @@ test("an agent reviews and runs a procedure, which shows in the timeline and the
   await expect(admin.getByRole("table")).not.toContainText("B22222");
 
   await test.step("the admin takes vouching away from agents", async () => {
-    await admin.goto(`${cluster.url}/settings/procedures/${name}`);
+    await admin.goto(`${cluster.url}/settings/ai/procedures/${name}`);
     await expect(input(admin, "Runs per person in a day")).toHaveValue("2");
     await input(admin, "Staff who may vouch for a customer").selectOption("Supervisors and admins");
     await button(admin, "Save").click();
@@ -365,7 +369,7 @@ test("an agent reviews and runs a procedure, which shows in the timeline and the
 test("an admin connects an MCP server, and allows one of its tools", async ({ page, cluster, team }) => {
   const company = await startCompany(page, mcpResponse);
   const url = `${company.origin}/mcp`;
-  await signIn(page, cluster.url, "admin", `/settings/bots/${team.account}`);
+  await signIn(page, cluster.url, "admin", `/settings/channels/${team.account}/bot`);
   await input(page, "Kind").selectOption("BOT_KIND_LLM");
   await button(page, "Add MCP server").click();
   const dialog = page.getByRole("dialog");

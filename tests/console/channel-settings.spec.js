@@ -82,8 +82,8 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
     "webhook-signature": signature(secret, "1", timestamp, body),
   };
   expect((await fetch(`${cluster.url}/channels/${account}`, { method: "POST", headers, body })).status).toBe(200);
-  await action(page, shownAs(account), "Suspended mail");
-  await page.getByRole("region", { name: "Suspended mail" }).getByRole("link").click();
+  await action(page, shownAs(account), "Suspended messages");
+  await page.getByRole("region", { name: "Suspended messages" }).getByRole("link").click();
   const raw = page.getByRole("region", { name: "Raw text" });
   await expect(raw).toContainText("<script>alert(1)</script> javascript:alert(1) \\u{202e}gpj.exe");
   expect(await raw.evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(0);
@@ -106,10 +106,8 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   const { api } = cluster;
   const [voice] = await addAccounts(cluster, team, { phone: "voice" });
   const dialog = page.getByRole("dialog");
-  await signIn(page, cluster.url, "admin", "/settings/hotlines");
-  await button(page, "Add a hotline").click();
-  await input(dialog, "Channel").selectOption(voice);
-  await submit(page, "Next");
+  await signIn(page, cluster.url, "admin", `/settings/channels/${voice}`);
+  await page.getByRole("link", { name: "Hotline" }).click();
   await input(page, "Dialed number").fill("+498001234567");
   await input(page, "Allowed sources").fill("203.0.113.0/24");
   await button(page, "Add a PBX").click();
@@ -123,13 +121,13 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
     /Frankfurt.*Not checked/s,
   ]);
   await expectAccessible(page, "channels-hotline");
-  await open(page, "Hotlines");
-  await action(page, shownAs(voice), "Remove");
+  await button(page, "Remove").click();
   await submit(page, "Remove");
-  await expect(page.getByText("Nothing here yet")).toBeVisible();
+  expect((await api("HotlineService/ListHotlines")).hotlines).toEqual([]);
 
-  await open(page, "Callbacks");
+  await open(page, "Channels");
   await page.getByRole("link", { name: team.accountName }).click();
+  await page.getByRole("link", { name: "Callback" }).click();
   await input(page, "Offer a phone call").check();
   await save(page);
   await expectAccessible(page, "channels-callbacks");
@@ -137,7 +135,7 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
     phone: true,
   });
 
-  await open(page, "Attachments");
+  await open(page, "Spam and attachments");
   await input(page, "Largest file in MB").fill("2.5");
   // The cluster refuses a type that it does not know.
   for (const type of await page.getByRole("checkbox").all()) await type.check();
@@ -147,7 +145,7 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
 
   let secret = "";
   const url = await startPeer(ended, (isSignedWith) => (isSignedWith(secret) ? { orders: [{ id: "A-17" }] } : 401));
-  await open(page, "CRM");
+  await open(page, "Integrations");
   await button(page, "Add an endpoint").click();
   await input(dialog, "URL").fill(url);
   await input(dialog, "Allow a private host").check();

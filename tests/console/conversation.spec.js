@@ -81,10 +81,7 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
   });
 
   await test.step("the agent resolves, and the customer rates", async () => {
-    await desk.keyboard.press("Escape");
-    await desk.keyboard.press("e");
-    await tabTo(desk, button(desk.getByRole("dialog"), "Resolve"));
-    await desk.keyboard.press("Enter");
+    await desk.keyboard.press("Alt+e");
     await expect(widget.getByRole("form", { name: "How was your chat with Ada Lovelace?" })).toBeVisible();
     // The customer can still reply, so the survey must not interrupt their typing.
     await shop.bringToFront();
@@ -101,8 +98,6 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
   });
 
   const conversationId = desk.url().split("/").at(-1);
-  await tabTo(desk, desk.getByRole("radiogroup", { name: "Disposition" }).getByRole("radio").first());
-  await desk.keyboard.press("Space");
   await tabTo(desk, button(desk, "Finish wrap-up"));
   await desk.keyboard.press("Enter");
   const stored = () => cluster.api("ConversationService/GetTranscript", { conversationId });

@@ -5,6 +5,7 @@ import { readFile } from "node:fs/promises";
 import { locate, splitCsv } from "../../crates/apps/console/ui/customers/csv.js";
 import { addAccounts, startPeer } from "./support/channels.js";
 import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
+import { openSection } from "./support/details.js";
 import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
@@ -26,8 +27,9 @@ async function expectNoOverflow(locator) {
 }
 
 /** Leaves an ended conversation in an identity's history. */
-async function pastConversation({ api }, account, customer, text) {
-  const { conversationId } = await api("ConversationService/Open", { requestId: newId(), account, customer, text });
+async function pastConversation({ api }, account, customer, text, synthetic = false) {
+  const request = { requestId: newId(), account, customer, text, synthetic };
+  const { conversationId } = await api("ConversationService/Open", request);
   await api("SupervisorService/EndConversation", { requestId: newId(), conversationId, reason: "Done" });
   return conversationId;
 }
@@ -95,7 +97,9 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   };
   const identities = [{ account: team.account, address: "yutong" }];
   await api("CustomerService/CreateCustomer", { requestId: newId(), details, identities });
-  await pastConversation(cluster, messenger, "chen-wx", "Can I change my flight?");
+  await pastConversation(cluster, messenger, "chen-wx", "Is breakfast included?");
+  // Test traffic has no ticket.
+  await pastConversation(cluster, messenger, "chen-wx", "Can I change my flight?", true);
 
   await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
@@ -110,6 +114,7 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await expect(panel).toContainText(/Yutong Chen.*gold.*frequent traveler.*in Shanghai/s);
   await reply(page, "One moment");
   await expect(transcript(page)).toContainText("One moment");
+  await openSection(page, "Orders", "Profile");
   await expect(group(panel, "Orders")).toContainText("The CRM did not answer.");
   answer = { orders, returns: [{ id: "R-7", title: "Seat fee", status: "Refunded" }] };
   await button(group(panel, "Orders"), "Try again").click();
@@ -125,8 +130,9 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await input(dialog, "Channel").selectOption(messenger);
   await input(dialog, "Address").fill("chen-wx");
   await submit(page, "Add");
-  await group(panel, "Earlier conversations").getByRole("button", { name: "Show" }).click();
-  const earlier = group(panel, "Earlier conversations").getByRole("button", { name: /WeChat/ });
+  await openSection(page, "Tickets", "Other contacts");
+  await expect(group(panel, "Tickets").getByRole("link")).toHaveText([/Is breakfast included/]);
+  const earlier = group(panel, "Other contacts").getByRole("button", { name: /WeChat/ });
   await earlier.click();
   await expect(dialog).toContainText("You cannot read this conversation");
   await page.keyboard.press("Escape");
@@ -261,9 +267,9 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await expect(identities).toHaveCount(1);
   await merge();
   await submit(page, "Merge");
-  await group(profile, "Conversations").getByRole("listitem").getByRole("button").click();
-  await expect(transcript(dialog)).toContainText("Where is my parcel?");
-  await page.keyboard.press("Escape");
+  // The request has one row, although it has a ticket and a conversation.
+  await expect(group(profile, "Tickets").getByRole("listitem")).toHaveText([/Where is my parcel/]);
+  await expect(group(profile, "Other contacts")).toBeHidden();
 
   await button(profile, "Add an identity").click();
   await input(dialog, "Channel").selectOption(team.account);

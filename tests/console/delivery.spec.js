@@ -72,6 +72,8 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   await transferFile(transcript(page), "drop", "internal.txt");
   await expect(draft).toHaveText([/internal\.txt.*kB/]);
   await page.reload();
+  await expect(draft).toHaveText([/internal\.txt/]);
+  await page.getByRole("button", { name: "Reply", exact: true }).click();
   await expect(draft).toHaveText([/dropped\.txt/]);
   await expect(page.getByRole("button", { name: "Hold" })).toBeVisible();
   await attach(page, { name: "seats.png", mimeType: "image/png", buffer: await page.screenshot() });
@@ -188,7 +190,7 @@ test("replies wait for a channel without a fallback, and a supervisor sees that 
   const supervisor = await newPerson();
   await Promise.all([
     signIn(page, cluster.url, team.agent, "/inbox").then(() => goReady(page)),
-    signIn(supervisor, cluster.url, team.supervisor, "/conversations"),
+    signIn(supervisor, cluster.url, team.supervisor, "/inbox"),
   ]);
   const stranger = channels.phone(channels.wechat, "stranger", HOSTILE);
   await stranger.write(`${HOSTILE}\n> ${"x".repeat(3_000)}`);
@@ -201,10 +203,10 @@ test("replies wait for a channel without a fallback, and a supervisor sees that 
   await expect(alert(page, "WeChat is down. 1 reply is waiting")).toBeVisible();
   await expect(message(page, "One moment")).toContainText(/Held.*It is sent when the channel is back/);
   await expectAccessible(page, "desk-channel-down");
-  await supervisor.goto(page.url().replace("/inbox/mine/", "/conversations/"));
+  await supervisor.goto(page.url().replace("/inbox/mine/", "/inbox/all/"));
   await expect(alert(supervisor, "WeChat is down. 1 reply is waiting")).toBeVisible();
   await expect(message(supervisor, "One moment")).toContainText(/Held.*It is sent when the channel is back/);
-  await expectAccessible(supervisor, "observed-channel-down");
+  await expectAccessible(supervisor, "watched-channel-down");
   await channels.setOutage(channels.wechat, false);
   await stranger.expectToReceive("One moment, please.");
   await expect(message(page, "One moment")).toContainText("Sent");
@@ -219,6 +221,7 @@ test("replies wait for a channel without a fallback, and a supervisor sees that 
   };
   await cluster.api("CallbackService/RequestCallback", { requestId: newId(), ...request });
   await acceptOffer(page);
+  await supervisor.getByRole("link", { name: "Live", exact: true }).click();
   await supervisor.getByRole("tab", { name: "Callbacks" }).click();
   await supervisor.getByRole("link", { name: /Katrin Brandt.*\+49/ }).click();
   for (const [person, name] of [

@@ -2,8 +2,10 @@
 
 import { startDevCluster } from "./support/cluster.js";
 import { acceptOffer, goReady, reply, transcript as deskTranscript } from "./support/desk.js";
-import { expect, expectAccessible, test as base } from "./support/fixtures.js";
+import { expect, expectAccessible, signIn, test as base } from "./support/fixtures.js";
 import { send, transcript, widgetOf } from "./support/widget.js";
+
+const DAY_MS = 86_400_000;
 
 const test = base.extend({
   demo: async ({}, use) => {
@@ -81,6 +83,13 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
     await expect(drill.getByRole("listitem").filter({ hasText: "Leaders moved" })).toContainText("≤");
     await expect(drill.getByRole("listitem").filter({ hasText: "Site reconnected" })).toContainText("Waiting");
     await expectAccessible(admin, "cluster-joined-drill");
+  });
+
+  await test.step("the status page announces nothing, because service continues", async () => {
+    const downSites = async () => (await demo.api("IncidentService/ListIncidents")).incidents.map((it) => it.downSite);
+    await expect.poll(downSites).toContain("fra");
+    const { notices } = await demo.api("IncidentService/GetStatusPage");
+    expect(notices.filter(({ resolvedWallMs }) => resolvedWallMs === "0")).toEqual([]);
   });
 
   await guide.getByRole("button", { name: "Bring Frankfurt back" }).click();
@@ -178,12 +187,49 @@ test("a newcomer starts a surge in Frankfurt, and the other sites take a share",
   await expectAccessible(board, "wallboard-surge-table");
 
   await test.step("a chat that stayed in Frankfurt says why", async () => {
-    await board.goto(new URL(`/conversations/${chat.conversationId}`, board.url()).href);
+    await board.goto(new URL(`/inbox/all/${chat.conversationId}`, board.url()).href);
     await board.getByRole("tab", { name: "Routing" }).click();
     await expect(board.getByText("Frankfurt had the best free agent:")).toBeVisible();
     await expect(board.getByText(/^Virginia: /)).toBeVisible();
     await expectAccessible(board, "conversation-sites");
   });
+});
+
+test("the sample data is believable", async ({ demo, page }) => {
+  test.slow();
+  const { api } = demo;
+  await expect
+    .poll(async () => (await api("IntradayService/ListShiftRequests")).requests.length, { timeout: 120_000 })
+    .toBeGreaterThan(0);
+
+  await test.step("a reply reaches every customer who is not in a live chat", async () => {
+    const { tickets } = await api("TicketService/ListTickets", { pageSize: 200 });
+    const waiting = tickets.filter(({ internal, customer }) => !internal && !customer.startsWith("demo-"));
+    expect(waiting.length).toBeGreaterThan(10);
+    const unreachable = waiting.filter(({ reach }) => reach !== "REACH_CHANNEL" && reach !== "REACH_EMAIL");
+    expect(unreachable.map(({ subject }) => subject)).toEqual([]);
+  });
+
+  await test.step("the schedule has a few gaps at most", async () => {
+    expect((await api("ScheduleService/GetSchedule")).gaps.length).toBeLessThanOrEqual(5);
+  });
+
+  await test.step("the surveys and the reports count the same ratings", async () => {
+    const period = { fromWallMs: Date.now() - 8 * DAY_MS, toWallMs: Date.now() - DAY_MS };
+    const report = await api("ReportService/RunReport", { query: { ...period, measures: ["ratings"] } });
+    const { answered } = await api("SurveyService/SummarizeSurveys", { filter: period });
+    expect(answered).toBeGreaterThan(500);
+    expect(report.total.values.ratings).toBe(answered);
+  });
+
+  await page.goto(`${demo.url}/status`);
+  await expect(page).toHaveTitle("Meridian Travel · Service status");
+  await expect(page.getByRole("status")).toHaveText("Customer service is operating normally");
+  await expect(page.getByText(/lasted 47 minutes/)).toBeVisible();
+  await expectAccessible(page, "demo-status");
+  await signIn(page, demo.url, "admin", "/surveys");
+  await expect(page.getByText("Sample data").first()).toBeVisible();
+  await expectAccessible(page, "demo-surveys");
 });
 
 test("without the demo, the page says so", async ({ page, cluster }) => {

@@ -46,9 +46,9 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   const { conversationId } = customer;
   await expect(page.getByRole("group", { name: "Offer from Casey Customer" })).toBeVisible();
   await expect(page).toHaveTitle(/^\(1\) Inbox/);
-  await page.keyboard.press("y");
+  await page.keyboard.press("Alt+y");
   await expect(textbox(page, "Reply")).toBeFocused();
-  await expect(capacity(page)).toHaveText(/^[1-9]\d* \//);
+  await expect(capacity(page)).toHaveText("1 of 4 chats");
 
   await test.step("a canned reply is not sent until its variables are filled in", async () => {
     await page.keyboard.type(`/${canned.shortcut}`);
@@ -81,14 +81,14 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
 
   await test.step("a reply that is refused during a hold returns to the composer", async () => {
     await page.keyboard.press("Escape");
-    await page.keyboard.press("n");
+    await page.keyboard.press("Alt+n");
     await page.keyboard.type("The hotel holds the room.\n");
     await expect(transcript(page)).toContainText(/Internal note.*The hotel holds the room/);
     await page.keyboard.press("Escape");
-    await page.keyboard.press("h");
+    await page.keyboard.press("Alt+h");
     await expect(page.getByRole("heading", { name: "On hold · 1" })).toBeVisible();
-    await expect(capacity(page)).toHaveText(/^0 \//);
-    await page.keyboard.press("r");
+    await expect(capacity(page)).toHaveText("0 of 4 chats");
+    await page.keyboard.press("Alt+r");
     await page.keyboard.type("Your room is guaranteed.\n");
     await expect(page.getByRole("alert")).toHaveText("Not sent. This conversation is on hold. Resume it to reply.");
     await expect(textbox(page, "Reply")).toHaveValue("Your room is guaranteed.");
@@ -109,8 +109,9 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   await page.getByRole("menuitemradio", { name: "Lunch" }).press("Enter");
   await expect(button(page, "Status: Lunch")).toBeFocused();
 
-  await page.keyboard.press("e");
-  await page.getByRole("dialog").getByRole("button", { name: "Resolve" }).press("Enter");
+  await page.keyboard.press("Alt+e");
+  await expect(textbox(page, "Summary")).toBeFocused();
+  await button(page, "Change the outcome").press("Enter");
   await expect(page.getByRole("radio", { name: "Resolved" })).toBeFocused();
   await page.keyboard.press("ArrowRight");
   await page.keyboard.press("Tab");
@@ -123,11 +124,10 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
     summary: "Send the confirmation tomorrow.",
   });
 
-  await page.keyboard.press("?");
+  await page.keyboard.press("Alt+i");
+  await expect(page.getByRole("dialog", { name: "Keyboard shortcuts" })).toBeVisible();
   await expectAccessible(page, "desk-shortcuts");
-  await page.getByLabel("Use single-key shortcuts").uncheck();
   await page.keyboard.press("Escape");
-  await page.keyboard.press("?");
   await expect(page.getByRole("dialog")).toHaveCount(0);
 });
 
@@ -407,7 +407,7 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   await expect(page.getByText("The time for wrap-up has run out.")).toBeVisible();
   await page.reload();
   await expect(rows(page)).toHaveText([/Casey Customer.*Wrap-up/]);
-  await page.getByRole("radio", { name: "Resolved" }).check();
+  await expect(page.getByText("Outcome: Resolved")).toBeVisible();
   await button(page, "Finish wrap-up").click();
   await expect(rows(page)).toHaveCount(0);
   expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({

@@ -33,6 +33,7 @@ test("a mailbox file is tried, imported and then part of the export", async ({ p
   ).toHaveText("1");
   await expectAccessible(page, "settings-import-done");
 
+  await page.getByRole("link", { name: "Export", exact: true }).click();
   const download = page.waitForEvent("download");
   await button("Download everything").click();
   expect(await readFile(await (await download).path(), "utf8")).toContain(customer);

@@ -5,6 +5,7 @@ import { readFile } from "node:fs/promises";
 import { startPeer } from "./support/channels.js";
 import { apiClient } from "./support/cluster.js";
 import { acceptOffer, attach, goReady, message, reply, textFile, transcript } from "./support/desk.js";
+import { openSection } from "./support/details.js";
 import {
   PASSWORD,
   createTeam,
@@ -16,6 +17,7 @@ import {
   typeInPalette,
 } from "./support/fixtures.js";
 import { bodyOf, choose, leaveList, mailFrom, openRow, openView, rows, thread, viewLink } from "./support/inbox.js";
+import { receivedMail } from "./support/mail.js";
 import { connectChannels } from "./support/simulator.js";
 
 /** Adds a mailbox and a messenger to a team. `mailbox(name)` is a customer's, such as `clara@example.com` for Clara Jensen. */
@@ -98,14 +100,6 @@ nights,3
   return rawMail(headers, body);
 }
 
-/** Returns the one mail with `text` that a customer receives. */
-async function receivedMail(mailbox, text) {
-  await mailbox.expectToReceive(text);
-  const found = (await mailbox.mails()).filter((mail) => mail.text.includes(text));
-  expect(found).toHaveLength(1);
-  return found[0];
-}
-
 async function download(page, start) {
   const [saved] = await Promise.all([page.waitForEvent("download"), start()]);
   return readFile(await saved.path(), "utf8");
@@ -121,9 +115,9 @@ test("a waiting mail is answered, and the customer's reply reopens its ticket @g
   await openInbox(page, cluster, team.agent);
   const ticketId = await openRow(page, "Order 17");
   await expect(mailFrom(page, "Ann Berg")).toContainText("Where is my parcel?");
-  await page.getByRole("group", { name: "Earlier conversations" }).getByRole("button", { name: "Show" }).click();
-  await expect(page.getByRole("group", { name: "Earlier conversations" })).toContainText(
-    "This is the customer's first conversation.",
+  await openSection(page, "Other contacts");
+  await expect(page.getByRole("group", { name: "Other contacts" })).toContainText(
+    "Every contact is listed under Tickets.",
   );
   await textbox(page, "Reply").click();
   await page.keyboard.type("Dear Ann,\nIt arrives tomorrow.");
@@ -135,7 +129,7 @@ test("a waiting mail is answered, and the customer's reply reopens its ticket @g
   });
 
   await ann.write("It has not arrived.");
-  await openView(page, "All, with resolved");
+  await openView(page, /^All\b/);
   expect(await openRow(page, "It has not arrived.")).toBe(ticketId);
   await expect(button(page, "Ticket status: Open")).toBeVisible();
   await expect(rows(page)).toHaveCount(1);
@@ -253,7 +247,7 @@ test("a mail is undone before it leaves, and a new mail starts a ticket", async 
     await button(toasts(page), "Undo").click();
     await expect(textbox(page, "Reply")).toHaveText("It leaves at nine.");
     await expect(textbox(page, "Reply")).toBeFocused();
-    await expect(button(page, "Ticket status: Open")).toBeVisible();
+    await expect(button(page, "Ticket status: New")).toBeVisible();
     await expect(mailFrom(page, "Ada Lovelace")).toContainText("Canceled");
     await page.keyboard.press("Control+a");
     await page.keyboard.type("It leaves at ten.");
@@ -273,7 +267,7 @@ test("a mail is undone before it leaves, and a new mail starts a ticket", async 
     await expectAccessible(page, "inbox-new-mail");
     await button(page, "Send").click();
     await expect(thread(page).getByRole("heading", { name: "Your voucher" })).toBeVisible();
-    await expect(button(page, "Ticket status: Pending")).toBeVisible();
+    await expect(button(page, "Ticket status: Waiting for customer")).toBeVisible();
     expect(await receivedMail(bob, "Your voucher is ready.")).toMatchObject({ subject: "Your voucher" });
     await bob.write("Thank you!");
     await expect(mailFrom(page, "Bob Stone")).toContainText("Thank you!");
@@ -302,6 +296,7 @@ test("the users of a contact form become customers once an admin has listed it",
   await test.step("until then, the agent chooses the recipient", async () => {
     await expect(mailFrom(page, "Website")).toContainText("This email asks for replies to go to eva@example.com.");
     await expect(button(page, "This is a contact form")).toBeHidden();
+    await textbox(page, "Reply").click();
     await expect(addresses(page, "To")).toHaveCount(0);
     await button(page.getByRole("group", { name: "Choose who receives the reply:" }), "eva@example.com").click();
     await expect(addresses(page, "To")).toHaveText(["eva@example.com"]);
@@ -318,6 +313,7 @@ test("the users of a contact form become customers once an admin has listed it",
   await expect(rows(page).filter({ hasText: "Form 3" })).toContainText("Gita Rao");
   await openRow(page, "Form 3");
   await expect(mailFrom(page, "Gita Rao")).toContainText("This came through a contact form");
+  await textbox(page, "Reply").click();
   await expect(addresses(page, "To")).toHaveText(["gita@example.com"]);
   await expectAccessible(page, "inbox-contact-form");
   await button(page, "Edit your signature").click();
@@ -422,9 +418,11 @@ test("a merged sender is copied, and a reply after a colleague's is sent only wh
   await expect(dialog).toContainText("Both get your replies");
   await expectAccessible(page, "inbox-merge-choice");
   await button(dialog, "Merge").click();
+  await expect(transcript(page)).toContainText("Please refund us.");
+  await expect(transcript(page)).toContainText(`into ${ticketId}`);
+  await textbox(page, "Reply").click();
   await expect(addresses(page, "Cc")).toHaveText(["bob@example.com"]);
 
-  await textbox(page, "Reply").click();
   await page.keyboard.type("Denied");
   const colleague = await writerFor(cluster, team.supervisor);
   await colleague("TicketService/ReplyToTicket", { ticketId, text: "Approved" });
@@ -508,10 +506,11 @@ test("a message of the agent's live chat is split into a new ticket", async ({ p
   await goReady(page);
   const { conversationId, api } = await team.openConversation("Hello", "Casey Customer");
   await acceptOffer(page);
-  await expect(button(page, "Split into a new ticket")).toHaveCount(1);
+  await expect(button(page, "Actions for this message")).not.toHaveCount(0);
   await api("ConversationService/Send", { requestId: newId(), conversationId, text: "Please change my seat" });
   await message(page, "change my seat").hover();
-  await button(page, "Split into a new ticket").last().click();
+  await button(page, "Actions for this message").last().click();
+  await page.getByRole("menuitem", { name: "Split into a new ticket" }).click();
   await page.getByRole("dialog").getByLabel("Subject").fill("New seat");
   await button(page.getByRole("dialog"), "Create").click();
   await expect(thread(page).getByText("New seat").first()).toBeVisible();
@@ -530,7 +529,7 @@ test("spam blocks its sender, and is found and undone", async ({ page, newPerson
   await expect(toasts(page)).toContainText("1 ticket marked as spam");
 
   const admin = await newPerson();
-  await signIn(admin, cluster.urls.fra, "admin", "/settings/blocks");
+  await signIn(admin, cluster.urls.fra, "admin", "/settings/spam");
   await expect(admin.getByRole("row").filter({ hasText: address })).toContainText("Email address");
   await expectAccessible(admin, "settings-blocks");
 
@@ -639,7 +638,7 @@ test("agents pick from a queue, see each other, and read along in a live chat", 
   await expect(thread(page)).not.toContainText("Ben Okafor is also viewing");
 
   await test.step("a colleague's list shows whether the chat awaits a reply", async () => {
-    await viewLink(ben, /^All/).click();
+    await viewLink(ben, /^Unresolved/).click();
     const row = rows(ben).filter({ hasText: "Sofia Alvarez" });
     await expect(row).toContainText(/Waiting for a reply\s*\d+:\d\d/);
     await expectAccessible(ben, "inbox-waiting-chat");
@@ -712,16 +711,16 @@ test("an agent works through mail by keyboard, and Ctrl+K finds tickets and runs
   const expectOpen = (subject) => expect(thread(page).getByRole("heading", { name: subject })).toBeVisible();
   const palette = page.getByRole("dialog", { name: "Search and commands" });
 
-  await test.step("single keys move, reply and resolve", async () => {
+  await test.step("shortcuts move, reply and resolve", async () => {
     for (const [key, subject] of [
-      ["j", "Ferry refund"],
-      ["j", "Hotel voucher"],
-      ["k", "Ferry refund"],
+      ["Alt+j", "Ferry refund"],
+      ["Alt+j", "Hotel voucher"],
+      ["Alt+k", "Ferry refund"],
     ]) {
       await page.keyboard.press(key);
       await expectOpen(subject);
     }
-    await page.keyboard.press("r");
+    await page.keyboard.press("Alt+r");
     await expect(textbox(page, "Reply")).toBeFocused();
     await page.keyboard.type("Dear Ann,\nwe have refunded the ferry.");
     await page.keyboard.press("Control+Enter");
@@ -734,7 +733,7 @@ test("an agent works through mail by keyboard, and Ctrl+K finds tickets and runs
     await page.keyboard.press("Enter");
     await expectOpen("Train delay");
     await expect(viewLink(page, "Waiting for customer 1")).toBeVisible();
-    await page.keyboard.press("s");
+    await page.keyboard.press("Alt+s");
     await expect(page.getByRole("dialog", { name: "Snooze until" })).toBeVisible();
     await page.keyboard.press("Enter");
     await expect(viewLink(page, "Snoozed 1")).toBeVisible();
@@ -747,7 +746,7 @@ test("an agent works through mail by keyboard, and Ctrl+K finds tickets and runs
     await page.keyboard.press("Enter");
     await expectOpen("Ferry refund");
     await expect(button(page, "Ticket status: Resolved")).toBeVisible();
-    await page.keyboard.press("o");
+    await page.keyboard.press("Alt+o");
     await expect(button(page, "Ticket status: Open")).toBeVisible();
   });
 
@@ -766,12 +765,12 @@ test("an agent works through mail by keyboard, and Ctrl+K finds tickets and runs
   });
 
   await test.step("the assign dialog starts at the assignee", async () => {
-    await page.keyboard.press("a");
+    await page.keyboard.press("Alt+a");
     const dialog = page.getByRole("dialog", { name: "Assign the ticket" });
     await expect(dialog.getByRole("radio").first()).toHaveAccessibleName("Unassigned");
     await button(dialog, "Assign").click();
     await expect(dialog).toBeHidden();
-    await page.keyboard.press("a");
+    await page.keyboard.press("Alt+a");
     await expect(dialog.getByRole("radio", { checked: true })).toHaveAccessibleName(/Assignee$/);
   });
   await ann.expectToReceive("we have refunded the ferry.");
@@ -812,7 +811,7 @@ test("an idle inbox makes at most 6 requests in 30 seconds, and still gets chang
   await ada("DeskService/EndConsultation", consultation);
   await expect(page.getByText("Consulting Sue Tanaka.")).toBeHidden();
   await team.mailbox("Ann Berg").write("Where is my parcel?", { subject: "Order 17" });
-  await expect(viewLink(page, "All 2")).toBeVisible();
+  await expect(viewLink(page, "Unresolved 2")).toBeVisible();
 });
 
 test("a waiting mail is released when its agent goes away, and a colleague takes it", async ({
@@ -946,9 +945,11 @@ test("a busy inbox is accessible, and fits the window", async ({ page, cluster }
   await expect(rows(page).filter({ hasText: "Jonas Weber" })).toContainText("· Any news?");
   await expect(rows(page).filter({ hasText: "Marco Bellini" })).not.toContainText("·");
   await expect(transcript(page)).toContainText("Tags: invoice and refund");
+  await openSection(page, "Profile");
   const details = page.getByRole("tabpanel", { name: "Details" });
   await expect(details.getByRole("group", { name: "Identities" })).toContainText("Not verified");
   await expect(details).not.toContainText("Identified");
+  await textbox(page, "Reply").click();
   await button(page, "Other ways to send").click();
   await expect(page.getByRole("menuitemradio", { name: "Send and resolve" })).toBeInViewport({ ratio: 1 });
   await expectAccessible(page, "inbox");
@@ -976,7 +977,7 @@ test("a forged mail is released with its mark, and an allowed sender is no longe
     const headers = { "Authentication-Results": "mx; dmarc=fail (p=reject)", From: from, Subject: subject };
     return team.mailbox(from).write("", { raw: rawMail(headers, `Please help with this: ${subject}.`) });
   };
-  const list = (person) => person.getByRole("region", { name: "Suspended mail", exact: true });
+  const list = (person) => person.getByRole("region", { name: "Suspended messages", exact: true });
   const reader = (person) => person.getByRole("region", { name: "Suspended message", exact: true });
   async function openSuspended(person, subject) {
     await list(person).getByRole("link", { name: subject }).click();
@@ -991,7 +992,7 @@ test("a forged mail is released with its mark, and an allowed sender is no longe
   await openInbox(page, cluster, team.agent);
 
   await test.step("an agent sees the reason, and releases the mail", async () => {
-    await openView(page, "Suspended mail");
+    await openView(page, "Suspended messages");
     await openSuspended(page, "New bank details");
     await expect(reader(page)).toContainText("May be forged");
     await expect(reader(page)).toContainText("the mail failed the DMARC check");
@@ -999,7 +1000,7 @@ test("a forged mail is released with its mark, and an allowed sender is no longe
     await button(reader(page), "Release").click();
     await expect(toasts(page)).toContainText("Message released to the inbox.");
     await expect(list(page).getByRole("link", { name: "New bank details" })).toBeHidden();
-    await openView(page, "All, with resolved");
+    await openView(page, /^All\b/);
     await expectMarkedTicket("New bank details", "Ann Berg");
     await expect(rows(page).filter({ hasText: "Lost luggage" })).toHaveCount(0);
   });

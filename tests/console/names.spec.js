@@ -11,16 +11,17 @@ const test = base.extend({
   },
 });
 
-const SETTINGS = "queues agents skills sites channels intake hours bots surveys callbacks regions rules";
+const SETTINGS = "queues sites channels hours rules";
 /** The screens other than Operations. On those with a selector, the first match is opened too. */
 const SCREENS = [
   ["/inbox/all", "a.item"],
-  ["/conversations?view=active", "a.entry"],
+  ["/inbox/live?tab=active", "a.item"],
   ["/wallboard"],
   ...["queue", "site", "agent", "channel", "region"].map((group) => [`/reports?group=${group}`]),
   ...["/forecast", "/schedule", "/quality", "/coaching", "/surveys", "/team", "/incidents/new"].map((path) => [path]),
   ...SETTINGS.split(" ").map((section) => [`/settings/${section}`]),
   ["/settings/queues/travel-en"],
+  ["/settings/users/people/mia"],
 ];
 
 /** Matches a conversation's ID, and every ID of the cluster that is not also an ordinary word. */

@@ -36,7 +36,7 @@ test.beforeEach(async ({ cluster }) => {
 test("a review with an appeal", async ({ page: sue, cluster, team, newPerson }) => {
   test.slow();
   const [id, ada, admin] = [await handled(cluster, team, sue), await newPerson(), await newPerson()];
-  await signIn(sue, cluster.url, team.supervisor, `/conversations/${id}`);
+  await signIn(sue, cluster.url, team.supervisor, `/inbox/all/${id}`);
   await button(sue, "Review").click();
 
   await test.step("the supervisor comments on a message and saves a draft, which the agent does not see", async () => {

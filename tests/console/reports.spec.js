@@ -3,6 +3,7 @@
 import { readFile } from "node:fs/promises";
 
 import { acceptOffer, goReady } from "./support/desk.js";
+import { openSection } from "./support/details.js";
 import { expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 import { connectChannels } from "./support/simulator.js";
 import { logInAgent, openWidget, send, transcript } from "./support/widget.js";
@@ -142,7 +143,7 @@ test("sample history fills every panel", async ({ page, cluster, team }) => {
 });
 
 test("a region's profile reaches a waiting customer and their agent", async ({ page, cluster, team, newPerson }) => {
-  await signIn(page, cluster.url, "admin", "/settings/regions/fra");
+  await signIn(page, cluster.url, "admin", "/settings/sites/regions/fra");
   await page.getByLabel("Form of address").fill("Use Sie.");
   // The test may cross midnight.
   for (const day of [0, 1]) {
@@ -172,6 +173,7 @@ test("a region's profile reaches a waiting customer and their agent", async ({ p
   await signIn(desk, cluster.url, team.agent, "/inbox");
   await goReady(desk);
   await acceptOffer(desk);
+  await openSection(desk, "Profile");
   await expect(tile(desk, "Customer region")).toContainText(/Frankfurt.*in UTC.*Harvest Festival.*Use Sie\./);
   await expectAccessible(desk, "region-card");
 });

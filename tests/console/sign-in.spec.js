@@ -19,6 +19,7 @@ test("an agent signs in, sees only their own screens, and signs out @gate", asyn
   await page.keyboard.press("Enter");
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
+    "",
     "Inbox",
     "Customers",
     "Knowledge",
@@ -64,7 +65,7 @@ test("the browser's language selects the console's language", async ({ newPerson
 
 test("a link cannot send a user to another site after signing in", async ({ page, cluster }) => {
   await page.goto(`${cluster.url}/sign-in?demo=admin&next=//example.com/desk`);
-  await expect(page).toHaveURL(`${cluster.url}/cluster`);
+  await expect(page).toHaveURL(`${cluster.url}/wallboard`);
 });
 
 test("a screen whose files did not load offers a reload", async ({ page, cluster }) => {

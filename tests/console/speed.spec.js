@@ -3,6 +3,7 @@
 import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
 import { apiClient } from "./support/cluster.js";
 import { acceptOffer, goReady } from "./support/desk.js";
+import { openSection } from "./support/details.js";
 import { createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 import { bodyOf, choose, mailFrom, openRow, openView, rows, thread } from "./support/inbox.js";
 import { connectChannels } from "./support/simulator.js";
@@ -144,8 +145,8 @@ test("a view needs one request, and a long thread two", async ({ page, cluster }
   expect(await network.requestsOf(() => open("Late parcel"))).toEqual(["GetThread", "SetPresence"]);
   await expect(mailFrom(page, "Clara").locator("iframe")).toHaveCount(26);
   await expect(bodyOf(mailFrom(page, "Clara").last())).toHaveText("Mail 26");
+  await openSection(page, "Tickets");
   await expect(page.getByRole("group", { name: "Tickets" })).toContainText("no other tickets");
-  await page.getByRole("group", { name: "Earlier conversations" }).scrollIntoViewIfNeeded();
   await expectAccessible(page, "inbox-long-thread");
 });
 
@@ -178,6 +179,7 @@ test("a chat that was open before is shown without waiting", async ({ page, clus
   await desk.openConversation("Hello", "Casey Customer");
   await acceptOffer(page);
   await expect(page.getByRole("button", { name: /^Assignee: Ada/ })).toBeVisible();
+  await openSection(page, "Tickets");
   await desk.openConversation("Hello", "Dana Customer");
   await acceptOffer(page);
   const network = await watchNetwork(page);

@@ -1,13 +1,23 @@
-// The conversations screen: monitoring, a supervisor's actions and their audit entries, and the details panel.
+// A supervisor in the inbox: watching, whispering, their actions with the audit entries, and the Live view.
 
 import { follow, startAgent } from "./support/agent.js";
 import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
-import { HOSTILE, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { openSection } from "./support/details.js";
+import {
+  HOSTILE,
+  createTeam,
+  expect,
+  expectAccessible,
+  newId,
+  signIn,
+  test,
+  typeInPalette,
+} from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const details = (page) => page.getByRole("region", { name: "Details" });
 const thread = (page) => page.getByRole("region", { name: "Conversation", exact: true });
-const header = (page) => thread(page).locator("header");
+const header = (page) => thread(page).locator(".bar").first();
 
 /** Returns the actions that a user performed on a conversation, according to the audit log. */
 async function auditedActions({ api }, user, target) {
@@ -61,7 +71,7 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
   const visitor = { email: "casey@example.com", timeZone: "Asia/Shanghai", pageUrl: "https://example.com/help" };
   await customer("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: visitor });
 
-  await signIn(page, cluster.url, team.supervisor, `/conversations?agent=${team.agent}`);
+  await signIn(page, cluster.url, team.supervisor, `/inbox/live?agent=${team.agent}`);
   await page.getByRole("link", { name: /onerror.*Ada Lovelace/ }).click();
   await expect(transcript(page)).toContainText("My booking is missing");
   await customer("ConversationService/Send", { requestId: newId(), conversationId, text: "W".repeat(60_000) });
@@ -113,7 +123,44 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
     .toEqual(expect.arrayContaining(["GetTranscript", "Whisper", "Barge"]));
 });
 
-test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({
+test("what a supervisor types in the Live view stays internal, whatever becomes of the chat", async ({
+  page,
+  cluster,
+  team,
+  ended,
+}) => {
+  const { api } = cluster;
+  const { conversationId, api: customer } = await team.openConversation("Where is my bag?");
+  const ticketOf = () => api("TicketService/GetTicket", { conversationId }).then(({ ticket }) => ticket, String);
+  await expect.poll(ticketOf).toMatchObject({ live: true });
+  await signIn(page, cluster.url, team.supervisor, `/inbox/live?queue=${team.queue}`);
+  await page.getByRole("link", { name: /Casey Customer/ }).click();
+  await expect(thread(page).getByRole("textbox", { name: "Note" })).toBeVisible();
+
+  // No other field takes the text while the whisper's is on its way.
+  await startAgent(cluster.url, team.agent, ended);
+  await expect.poll(ticketOf).toMatchObject({ assignee: team.agent });
+  const answer = Promise.withResolvers();
+  await page.route("**/*SupervisorService/GetTranscript*", (route) => answer.promise.then(() => route.continue()));
+  await page.reload();
+  await expect(transcript(page)).toContainText("Where is my bag?");
+  await expect(thread(page).getByRole("textbox")).toHaveCount(0);
+  await page.keyboard.type("Secret");
+  answer.resolve();
+  const whisper = page.getByRole("textbox", { name: "Whisper" });
+  await expect(whisper).toHaveValue("Secret");
+
+  await api("SupervisorService/EndConversation", { requestId: newId(), conversationId, reason: "Done" });
+  await expect(header(page)).not.toContainText("Active");
+  await page.keyboard.type(" advice");
+  await expect(whisper).toHaveValue("Secret advice");
+  await page.keyboard.press("Enter");
+  await expect(thread(page).getByRole("textbox", { name: "Reply" })).toHaveCount(0);
+  await expectAccessible(page, "supervisor-whisper-ended");
+  expect(JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }))).not.toMatch(/Secret/);
+});
+
+test("a supervisor transfers, requeues and closes, and each action is audited", async ({
   page,
   cluster,
   team,
@@ -123,17 +170,18 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   const { conversationId } = await team.openConversation();
   const expectAt = (place) => expect.poll(() => whereIs(cluster, conversationId)).toBe(place);
   const dialog = page.getByRole("dialog");
-  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${team.queue}`);
+  await signIn(page, cluster.url, team.supervisor, `/inbox/live?queue=${team.queue}`);
   await page.getByRole("link", { name: /Casey Customer/ }).click();
   await page.getByRole("tab", { name: "Routing" }).click();
-  await expect(details(page)).toContainText("No eligible agent is signed in.");
+  await expect(details(page)).toContainText("Eligible agents are signed in, but none is available.");
   await expectAccessible(page, "supervisor-waiting");
 
   // A refused action keeps its dialog and its input.
-  await button(page, "Assign").click();
+  await chooseFromMenu(page, "Transfer");
+  await button(dialog, "Agent").click();
   await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
   await dialog.getByLabel("Reason").fill("Ben knows this customer");
-  await button(dialog, "Assign").click();
+  await button(dialog, "Transfer").click();
   await expect(dialog.getByRole("alert")).toHaveText("The agent is offline.");
   await expectAccessible(page, "supervisor-assign");
   await startAgent(cluster.url, team.colleague, ended);
@@ -146,9 +194,10 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await expectAt(`QUEUED ${team.queue}`);
   await expect(details(page)).toContainText(/Offered to Ben Okafor.*Returned to the queue.*Ben has to leave/s);
 
-  await button(page, "Assign").click();
+  await chooseFromMenu(page, "Transfer");
+  await button(dialog, "Agent").click();
   await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
-  await confirm(page, "Assign", "Ben is back");
+  await confirm(page, "Transfer", "Ben is back");
   await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
 
   await startAgent(cluster.url, team.agent, ended);
@@ -173,59 +222,45 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await expectAt(`QUEUED ${other.queue}`);
 
   await expect(header(page)).toContainText("Waiting");
-  await button(page, "More actions").click();
-  await expect(page.getByRole("menuitem")).toHaveText(["Take over", "Transfer", "Close conversation"]);
-  await page.getByRole("menuitem", { name: "Close conversation" }).click();
-  await confirm(page, "Close conversation", "Duplicate");
-  await expect(header(page)).toContainText("Closed");
-  await expect(header(page).getByRole("button")).toHaveCount(0);
-  await expect(page.getByRole("textbox", { name: "Whisper" })).toBeHidden();
+  await chooseFromMenu(page, "End conversation");
+  await confirm(page, "End conversation", "Duplicate");
+  // No reply field takes the place of the whisper's until the supervisor asks for it.
+  await expect(thread(page).getByText("This conversation has ended.")).toBeVisible();
+  await expect(thread(page).getByRole("textbox")).toHaveCount(0);
+  await button(page, "Write in the ticket").click();
+  await expect(thread(page).getByRole("textbox", { name: "Note" })).toBeVisible();
 
   const writes = async () =>
     (await auditedActions(cluster, team.supervisor, conversationId)).filter(
       (name) => !/^(Get|Explain|List)/.test(name),
     );
-  const transfers = Array(3).fill("TransferConversation");
-  await expect.poll(writes).toEqual(["EndConversation", ...transfers, "AssignConversation", "RequeueConversation"]);
+  const transfers = Array(4).fill("TransferConversation");
+  await expect.poll(writes).toEqual(["EndConversation", ...transfers, "RequeueConversation"]);
 });
 
-test("a supervisor finds past conversations, reads earlier ones and tags them", async ({ page, cluster, team }) => {
-  const first = await team.openConversation("Where is my parcel?");
-  await cluster.api("DeskService/SetDisposition", {
-    requestId: newId(),
-    conversationId: first.conversationId,
-    disposition: "resolved",
-    summary: "Call back",
-  });
-  await cluster.api("SupervisorService/EndConversation", {
-    requestId: newId(),
-    conversationId: first.conversationId,
-    reason: "Done",
-  });
-  await cluster.api("ConversationService/Rate", {
-    requestId: newId(),
-    conversationId: first.conversationId,
-    score: 4,
-    comment: "Quick help. ".repeat(40),
-  });
-  const { conversationId } = await first.api("ConversationService/Open", {
-    requestId: newId(),
-    text: "It is still missing",
-    displayName: "Casey Customer",
-  });
+test("the Live view has what has no ticket, and a customer's history has one row for each request", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const { api } = cluster;
   const { account, queue } = team;
-  await Promise.all(
-    Array.from({ length: 51 }, (_, at) =>
-      cluster.api("ConversationService/Open", { requestId: newId(), account, queue, customer: `customer-${at}` }),
-    ),
-  );
+  const open = (request) => api("ConversationService/Open", { requestId: newId(), account, queue, ...request });
+  const casey = { customer: "casey", displayName: "Casey Customer" };
+  const silent = await open(casey);
+  await api("ConversationService/Close", { requestId: newId(), conversationId: silent.conversationId });
+  const { conversationId } = await open({ ...casey, text: "Where is my parcel?" });
+  const disposition = { requestId: newId(), conversationId, disposition: "resolved", summary: "Call back" };
+  await api("DeskService/SetDisposition", disposition);
+  await api("SupervisorService/EndConversation", { requestId: newId(), conversationId, reason: "Done" });
+  await api("ConversationService/Rate", { requestId: newId(), conversationId, score: 4, comment: "Quick help." });
+  await open({ customer: "probe", displayName: "Nightly probe", text: "Is anyone there?", synthetic: true });
+  await Promise.all(Array.from({ length: 51 }, (_, at) => open({ customer: `customer-${at}` })));
 
-  // A part of the panel that fails blocks nothing else.
-  await page.route("**/GetVisitorDetails", (route) =>
-    route.fulfill({ status: 500, json: { code: "internal", reason: "INTERNAL", message: "broken" } }),
-  );
-  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${team.queue}`);
-  const rows = page.getByRole("tabpanel", { name: /Waiting|Ended/ }).getByRole("link");
+  await page.setViewportSize({ width: 1366, height: 657 });
+  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${queue}`);
+  await expect(page).toHaveURL(`${cluster.url}/inbox/live?queue=${queue}`);
+  const rows = page.getByRole("region", { name: "Live" }).getByRole("link");
   await expect(rows).toHaveCount(50);
   await button(page, "Show more").click();
   await expect(rows).toHaveCount(52);
@@ -233,53 +268,40 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   // A row that leaves the view stays in place for as long as the pointer is over the list.
   await rows.last().hover();
   const leaving = (await rows.nth(45).getAttribute("href")).match(/c\d+-\d+/)[0];
-  await cluster.api("ConversationService/Close", { requestId: newId(), conversationId: leaving });
-  await expect(rows.nth(45)).toContainText("Status changed");
+  await api("ConversationService/Close", { requestId: newId(), conversationId: leaving });
+  await expect(page.locator(".list-row").nth(45)).toHaveClass(/gone/);
   await page.mouse.move(700, 400);
   await expect(rows).toHaveCount(51);
 
-  const jump = page.getByLabel("Go to conversation ID");
-  await jump.fill("c1-99999999");
-  await jump.press("Enter");
-  await expect(page.getByText("Conversation not available")).toBeVisible();
-  await jump.fill(conversationId);
-  await jump.press("Enter");
-  await expect(details(page).getByRole("group", { name: "From the widget" })).toContainText("Broken");
+  await rows.filter({ hasText: /Nightly probe.*Test/s }).click();
+  await expect(transcript(page)).toContainText("Is anyone there?");
+  await expect(button(page, "Assign")).toBeVisible();
+  await page.getByRole("textbox", { name: "Whisper" }).fill("Only a test");
+  await page.keyboard.press("Enter");
+  await expect(transcript(page)).toContainText("Only a test");
+  await page.getByRole("tab", { name: "Routing" }).click();
+  await expect(details(page)).toContainText("Eligible agents are signed in, but none is available.");
+  await expectAccessible(page, "supervisor-live");
+  await page.getByRole("tab", { name: "Details" }).click();
+  await page.setViewportSize({ width: 390, height: 844 });
+  await expectAccessible(page, "supervisor-live-phone");
+  await page.setViewportSize({ width: 1440, height: 900 });
 
-  const tags = details(page).getByRole("group", { name: "Tags" });
-  for (const tag of ["Refund", "<img src=x onerror=alert(1)>"]) {
-    await tags.getByLabel("Add a tag").fill(tag);
-    await tags.getByLabel("Add a tag").press("Enter");
-    await expect(tags.getByRole("listitem").filter({ hasText: tag })).toBeVisible();
-  }
-  await button(tags, "Remove tag refund").click();
-  await expect(tags.getByRole("listitem")).toHaveText(["<img src=x onerror=alert(1)>"]);
-  expect((await cluster.api("DeskService/GetAnnotations", { conversationId })).tags).toEqual([
-    "<img src=x onerror=alert(1)>",
-  ]);
-
-  const earlier = details(page).getByRole("group", { name: "Earlier conversations" });
-  await earlier.getByRole("button", { name: "Rated 4 of 5" }).click();
-  await expect(transcript(page.getByRole("dialog"))).toContainText("Where is my parcel?");
-  await expectAccessible(page, "supervisor-earlier");
-  await page.keyboard.press("Escape");
-
-  await earlier.getByRole("link", { name: "All 1" }).click();
-  await expect(page.getByRole("group", { name: "Conversations" }).getByRole("listitem")).toHaveCount(2);
-  const { customer } = (await cluster.api("SupervisorService/GetConversation", { conversationId })).conversation;
-  await page.goto(`${cluster.url}/conversations?${new URLSearchParams({ view: "ended", customer, account })}`);
-  await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
-  await rows.click();
+  await typeInPalette(page, "c1-99999999");
+  await page.getByRole("option", { name: "Open c1-99999999" }).click();
+  await expect(page.getByText("Ticket not found")).toBeVisible();
+  await typeInPalette(page, conversationId);
+  await page.getByRole("option", { name: `Open ${conversationId}` }).click();
+  await expect(header(page)).toContainText(/T\d+-\d+/);
   await expect(details(page)).toContainText(/Quick help.*Resolved.*Call back/s);
-  await expect(button(details(page), "Show all")).toBeVisible();
-  await button(page, "Filters").click();
-  await page.getByLabel("Ended until").fill("2020-01-01");
-  await expectAccessible(page, "supervisor-filters");
-  await button(page, "Apply").click();
-  await expect(page.getByText("No conversations match the filters")).toBeVisible();
-  await expect(page).toHaveURL(/to=2020-01-01/);
-  await page.getByRole("button", { name: /^Remove filter Ended until/ }).click();
-  await expect(rows).toHaveCount(1);
+  await openSection(page, "Other contacts");
+  await details(page).getByRole("link", { name: "Open the profile" }).click();
+  await expect(page.getByRole("group", { name: "Tickets" }).getByRole("listitem")).toHaveText([/Where is my parcel/]);
+  const others = page.getByRole("group", { name: "Other contacts" }).getByRole("link");
+  await expect(others).toHaveText([/Abandoned|Ended/]);
+  await expectAccessible(page, "customer-one-request");
+  await others.click();
+  await expect(thread(page).getByText("This conversation has ended.")).toBeVisible();
 });
 
 test("an agent consults and mentions a colleague, and a supervisor takes over", async ({
@@ -298,7 +320,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await reply(ada, "Let me check");
 
   await signIn(ben, cluster.url, colleague, `/inbox/mentions/${conversationId}`);
-  await expect(ben.getByText("Conversation not available")).toBeVisible();
+  await expect(ben.getByText("Ticket not found")).toBeVisible();
   await button(ada, "More actions").click();
   await ada.getByRole("menuitem", { name: "Consult a colleague" }).click();
   await ada.getByRole("dialog").getByRole("searchbox").fill(colleague);
@@ -310,7 +332,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await ben.getByRole("link", { name: /Consultation/ }).click();
   await expect(ben.getByText("Ada Lovelace is consulting you")).toBeVisible();
   await expect(transcript(ben)).toContainText("Can I change my flight?");
-  await expect(ben.getByRole("button", { name: /Barge in|Take over|More actions/ })).toHaveCount(0);
+  await expect(ben.getByRole("button", { name: /Barge in|Take over/ })).toHaveCount(0);
   await ben.getByRole("textbox", { name: "Whisper" }).fill("Yes, without a fee");
   await button(ben, "Send whisper").click();
   await expect(transcript(ada)).toContainText(/Ben Okafor.*Yes, without a fee/s);
@@ -328,13 +350,17 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeHidden();
 
   const sue = await newPerson();
-  await signIn(sue, cluster.url, team.supervisor, `/conversations/${conversationId}`);
+  await signIn(sue, cluster.url, team.supervisor, `/inbox/all/${conversationId}`);
+  // Watching shows the agent no viewer, and a whisper's draft stays out of the reply.
+  await sue.getByRole("textbox", { name: "Whisper" }).fill("I will ask the manager");
+  await expect(header(ada)).not.toContainText("Sue");
   await button(sue, "Take over").click();
   await confirm(sue, "Take over", "The customer asked for a manager");
   await expect(sue).toHaveURL(new RegExp(`/inbox/mine/${conversationId}`));
   await expect(sue.getByRole("button", { name: "Status: Not ready" })).toBeVisible();
   await expect(ada.getByText("Sue Tanaka made this change: The customer asked for a manager")).toBeVisible();
   await expect(ada.getByText("returned to its queue")).toBeHidden();
+  await expect(sue.getByRole("textbox", { name: "Reply" })).toHaveValue("");
   await reply(sue, "I have changed your flight");
   expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.supervisor}`);
   const customerView = async () =>

@@ -68,8 +68,9 @@ test("a WeChat customer receives a link, answers it and receives thanks", async 
   newPerson,
 }) => {
   const [channels, agent] = [await connectChannels(cluster, team), await logInAgent(cluster, team, page)];
-  await signIn(page, cluster.url, "admin", "/settings/surveys");
+  await signIn(page, cluster.url, "admin", "/settings/channels");
   await page.getByRole("link", { name: shownAs(channels.wechat) }).click();
+  await page.getByRole("link", { name: "Survey", exact: true }).click();
   await page.getByLabel("Send invitations and thanks").check();
   await button(page, "Save").click();
   await expect(page.getByText("No unsaved changes")).toBeVisible();
@@ -113,9 +114,9 @@ test("a supervisor adds a note and a tag to an ended conversation", async ({ pag
     await expect(() =>
       api("SurveyService/AnswerSurvey", { requestId: newId(), surveyId: conversationId, answers }),
     ).toPass({ timeout: 20_000 });
-  await signIn(page, cluster.url, team.supervisor, `/conversations/${conversationId}`);
+  await signIn(page, cluster.url, team.supervisor, `/inbox/all/${conversationId}`);
   await expect(page.getByRole("group", { name: "Rating" })).toContainText("I gave up waiting.");
-  await page.getByLabel("Add a tag").fill("callback");
+  await page.getByRole("combobox", { name: "Tags" }).fill("callback");
   await page.keyboard.press("Enter");
   const notes = page.getByRole("group", { name: "Later notes" });
   await notes.getByRole("textbox").fill(`Called back. ${HOSTILE}`);

@@ -50,7 +50,7 @@ test("an agent asks for help, and a supervisor answers and makes an announcement
 
   await railLink(sue).click();
   await roomLink(sue, /Ada Lovelace.*2 unread/).click();
-  await expect(log(sue).getByRole("link", { name: "c1-42" })).toHaveAttribute("href", "/conversations/c1-42");
+  await expect(log(sue).getByRole("link", { name: "c1-42" })).toHaveAttribute("href", "/inbox/all/c1-42");
   await expect(railLink(sue)).toHaveText("Team");
   await send(sue, "好的，我马上看。");
   await expect(log(ada).getByText("好的，我马上看。")).toHaveAttribute("lang", "zh");

@@ -3,6 +3,7 @@
 import { readFile } from "node:fs/promises";
 
 import { acceptOffer, attach, goReady, reply, textFile } from "./support/desk.js";
+import { openSection } from "./support/details.js";
 import { HOSTILE, expect, expectAccessible, newId, railLink, signIn, test } from "./support/fixtures.js";
 import { choose, openRow, openView, rows, viewLink } from "./support/inbox.js";
 import { history, openWidget, send, transcript } from "./support/widget.js";
@@ -78,6 +79,7 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
     await expect(timeline(page)).toContainText("My suitcase did not arrive in Lisbon");
     await choose(page, "Priority: Normal", "High");
     await expect(button(page, "Priority: High")).toBeVisible();
+    await openSection(page, "Fields", "Tickets", "Deadlines");
     await input(properties(page), "Subject").fill("Missing suitcase");
     await page.keyboard.press("Enter");
     await expect(page.getByText("The ticket was saved.")).toBeVisible();
@@ -100,12 +102,12 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
     const release = await holdResponses(page, "UpdateTicket");
     await choose(page, "Other ways to send", "Send and wait");
     await button(page, "Finish wrap-up").waitFor();
-    expect(await page.getByText(/\d: Pending$/).count()).toBe(0);
+    expect(await page.getByText(/\d: Waiting for customer$/).count()).toBe(0);
     await release();
-    await expect(page.getByText(/\d: Pending$/)).toBeVisible();
-    await expect(group(page, "Overview")).toContainText(/Resolution\s*Paused/);
+    await expect(page.getByText(/\d: Waiting for customer$/)).toBeVisible();
+    await expect(group(page, "Deadlines")).toContainText(/Resolution\s*Paused/);
     // A live chat has only its queue's target.
-    await expect(group(page, "Overview")).not.toContainText("First response");
+    await expect(group(page, "Deadlines")).not.toContainText("First response");
     await button(page, "Finish wrap-up").click();
     await button(widget, "Back").click();
     await expect(history(widget)).toHaveText([/Missing suitcase.*(Waiting for you|New reply)/]);
@@ -159,14 +161,14 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await expectAccessible(page, "settings-queue-members");
     await button(page, "Save").click();
     await expect(page.getByRole("row", { name: /^Complaints/ })).toContainText("Private:");
-    await page.getByRole("link", { name: "Types and fields" }).click();
+    await page.getByRole("link", { name: "Fields and tags" }).click();
     await button(page, "Add a field").click();
     await submit(page, "Save", {
       Name: "Cabin",
       Values: "One of some options",
       Options: "Economy\nBusiness",
     });
-    await page.getByRole("link", { name: "Rules", exact: true }).click();
+    await page.getByRole("link", { name: "Rules and macros" }).click();
     await button(page, "Add a rule").click();
     await fill(page, { Name: HOSTILE.slice(0, 28), "Add a condition": "Type", Complaint: true });
     await fill(page, { "Add an action": "Move to queue", "Move to queue": "Complaints" });
@@ -178,7 +180,6 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await expect(page.getByRole("row", { name: "<img src=x" })).toContainText(
       /Type is Complaint.*Move to queue: Complaints · Set priority: Urgent/,
     );
-    await page.getByRole("link", { name: "Macros", exact: true }).click();
     await button(page, "Add a macro").click();
     await fill(page, { Name: "Apologize", "Add an action": "Reply to the customer" });
     await fill(page, { "Reply to the customer": "Hi {{x}}", "Add an action": "Add tags", "Add tags": "apology" });
@@ -202,7 +203,7 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await expect(page.getByRole("row", { name: /^Standard/ })).toContainText("Same as the queue");
     await expect(page.getByRole("row", { name: /^Urgent/ })).toContainText(/30 min\s*45 min/);
     await expectAccessible(page, "settings-sla-policies");
-    await page.getByRole("link", { name: "Ticket limits" }).click();
+    await page.getByRole("link", { name: "Access and limits" }).click();
     await input(page, "Limit without approval").fill("25.5");
     await button(page, "Save").click();
     await expect(page.getByText("No unsaved changes")).toBeVisible();
@@ -221,9 +222,11 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
       Cabin: "Business",
     });
     await expect(button(page, /^Queue/)).toContainText("Complaints");
-    await expect(group(page, "Overview")).toContainText(/First response\s*(29|30) min left/);
+    await openSection(page, "Deadlines", "Fields", "Compensation and follow-ups");
+    await expect(group(page, "Deadlines")).toContainText(/First response\s*(29|30) min left/);
     await expect(input(properties(page), "Cabin")).toHaveValue("Business");
     await expect(timeline(page)).toContainText("<script>alert(1)</script>");
+    await page.getByRole("textbox", { name: "Reply", exact: true }).click();
     await choose(page, "Macros", "Apologize");
     await expect(input(page.getByRole("dialog"), "Reply to the customer")).toHaveValue("We are sorry, Greta Vogel.");
     await submit(page, "Send and apply");
@@ -261,6 +264,7 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
     await page.keyboard.press("Enter");
     await button(page, "Add note").click();
     await expect(timeline(page).locator("mark")).toHaveText(["@Sue Tanaka"]);
+    await openSection(page, "Links", "Fields");
     await button(page, "Add a sub-task").click();
     await submit(page, "Create", { Subject: "Refund the second charge" });
     await expect(group(page, "Sub-tasks")).toContainText("Refund the second charge");
@@ -281,6 +285,7 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
     await expect(badge).toHaveCount(0);
     await choose(other, "Priority: Urgent", "High");
     await expect(timeline(other)).toContainText("Priority: Urgent → High");
+    await openSection(other, "Fields");
     await subject(other).fill("Seat 14C");
     await button(other, "Save").click();
     await expect(timeline(page)).toContainText("Subject: Wrong seat → Seat 14C");
@@ -299,6 +304,7 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
   });
 
   await test.step("a compensation above the limit needs approval", async () => {
+    await openSection(page, "Deadlines", "Compensation and follow-ups");
     await button(page, "Escalate").click();
     await submit(page, "Escalate", {
       "Escalate to": "Supervisors, as a complaint",
@@ -398,5 +404,6 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
   await expect(group(page, "Linked tickets").getByText("Resolved")).toHaveCount(2);
   await group(page, "Linked tickets").getByRole("link", { name: "Checkout is frozen" }).click();
   await expect(timeline(page)).toContainText("Payments work again.");
+  await openSection(page, "Links");
   await expect(group(page, "Problem")).toContainText("Payment provider outage");
 });

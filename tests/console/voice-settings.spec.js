@@ -33,7 +33,7 @@ const choose = (prompt, name, buffer) =>
 /** Opens the form of a new line. Returns a function that reads the stored line. */
 async function openLine(page, cluster, team) {
   const [account] = await addAccounts(cluster, team, { line: "voice" });
-  await signIn(page, cluster.url, "admin", "/settings/phone");
+  await signIn(page, cluster.url, "admin", "/settings/channels");
   await page.getByRole("link", { name: shownAs(account) }).click();
   return async () => (await cluster.api("VoiceSettingsService/GetLine", { account })).line.line;
 }
@@ -160,7 +160,7 @@ test("a typed greeting is read out by the speech model", async ({ page, cluster,
   await expect(input(greeting, "Upload audio")).toBeAttached();
   await expect(button(greeting, "Create speech")).toBeHidden();
 
-  await page.goto(`${cluster.url}/settings/models`);
+  await page.goto(`${cluster.url}/settings/ai/models`);
   await button(page, "Add endpoint").click();
   await input(dialog, "Name").fill("speech");
   await dialog.locator("[type=url]").fill(`http://127.0.0.1:${speech.address().port}/v1`);

@@ -85,7 +85,7 @@ test("the figures equal the report's, and a supervisor acts on the alerts @gate"
     await region(page, "Agents").getByRole("combobox", { name: "Team" }).selectOption(team.team);
     await expect(region(page, "Agents").getByRole("rowheader")).toHaveText([/Ada Lovelace/]);
     for (const name of ["Ada Lovelace", /^\d+$/]) {
-      await expect(adaRow.getByRole("link", { name })).toHaveAttribute("href", `/conversations?agent=${team.agent}`);
+      await expect(adaRow.getByRole("link", { name })).toHaveAttribute("href", `/inbox/live?agent=${team.agent}`);
     }
     await chooseAction(page, "Ada Lovelace", "Change status");
     await page.getByLabel("New status").selectOption({ label: "Not ready: Training" });
@@ -134,7 +134,7 @@ test("the figures equal the report's, and a supervisor acts on the alerts @gate"
       expect(Math.abs(seconds(longest) - longestWaitMs / 1000)).toBeLessThan(5);
     }).toPass({ timeout: 20_000 });
     await expect(region(page, "Queues").getByRole("row").nth(1)).toContainText("Critical");
-    await expect(queueRow.getByRole("link")).toHaveAttribute("href", `/conversations?queue=${team.queue}`);
+    await expect(queueRow.getByRole("link")).toHaveAttribute("href", `/inbox/live?queue=${team.queue}`);
     await expect(region(page, "CSAT").getByRole("link")).toHaveAttribute("href", "/measures/csat");
     const { conversations } = (await api("WallboardService/GetWallboard")).overflow.find(
       ({ fromSite, toSite }) => fromSite === "sha" && toSite === "fra",

@@ -54,22 +54,8 @@ async function createAdmin(page) {
   await button(page, "Create account").click();
 }
 
-async function inviteTeam(page) {
-  await expectStep(page, "Invite your team", 0);
-  await page.getByLabel("Email addresses").fill("bob@x.test");
-  await button(page, "Invite").click();
-  await expect(page.getByText("/welcome#")).toBeVisible();
-  await button(page, "Continue").click();
-}
-
-async function setHours(page) {
-  await expectStep(page, "Opening hours", 1);
-  await button(page, "Always open").click();
-  await button(page, "Save and continue").click();
-}
-
 async function connectEmail(page) {
-  await expectStep(page, "Connect email", 2);
+  await expectStep(page, "Connect email", 0);
   await page.getByRole("radio", { name: "Other", exact: true }).check();
   // Nothing can suggest servers on loopback with these ports.
   await page.locator("summary", { hasText: "Server settings" }).click();
@@ -82,6 +68,20 @@ async function connectEmail(page) {
   await input(page, "Email address").fill("help@x.test");
   await input(page, "Password").fill("secret");
   await button(page, "Turn on email and continue").click();
+}
+
+async function inviteTeam(page) {
+  await expectStep(page, "Invite your team", 1);
+  await page.getByLabel("Email addresses").fill("bob@x.test");
+  await button(page, "Invite").click();
+  await expect(page.getByText("/welcome#")).toBeVisible();
+  await button(page, "Continue").click();
+}
+
+async function setHours(page) {
+  await expectStep(page, "Opening hours", 2);
+  await button(page, "Always open").click();
+  await button(page, "Save and continue").click();
 }
 
 /** Returns the widget, in a tab of its own. */
@@ -135,9 +135,9 @@ test("a support lead gets from an empty directory to an answered mail and an ans
   test.slow();
   const forms = await recordForms(page);
   await createAdmin(page);
+  await connectEmail(page);
   await inviteTeam(page);
   await setHours(page);
-  await connectEmail(page);
   const widget = await addChat(page);
   await answerMail(page);
   await answerChat(page, widget);

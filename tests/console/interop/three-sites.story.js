@@ -251,7 +251,7 @@ test("a company grows to three sites, and loses the first", async ({ page: desk,
       antiphon status; antiphon site list; antiphon routing show; antiphon cluster address
       antiphon channel widget embed website; antiphon context list`);
     expect(output).not.toMatch(/\bfra\b/);
-    await openView(desk, "All, with resolved");
+    await openView(desk, /^All\b/);
     await openRow(desk, "Extra night");
     await expect(mailFrom(desk, "Ann Berg")).toContainText("A question about Extra night");
   });

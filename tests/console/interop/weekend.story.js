@@ -37,7 +37,7 @@ test("a mail from Friday is answered on Monday, and the customer's reply reopens
     },
   ]);
 
-  await openView(page, "All, with resolved");
+  await openView(page, /^All\b/);
   await expect(rows(page)).toHaveText([/Could you send me a new invoice too\?/], { timeout: 60_000 });
   expect(await openRow(page, SUBJECT)).toBe(ticketId);
   await expect(page.getByRole("button", { name: "Ticket status: Open" })).toBeVisible();

@@ -35,8 +35,16 @@ export const message = (page, text) => transcript(page).locator(".bubble").filte
 /** Returns a text file for `attach`. */
 export const textFile = (name, text = name) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
 
+/** Opens the composer, which is one line until it is used. */
+export async function openComposer(page) {
+  await page.locator(".composer .composer-text").waitFor();
+  const idle = page.locator(".composer.is-idle .composer-text");
+  if (await idle.isVisible()) await idle.click();
+}
+
 /** Chooses files with the composer's button. */
 export async function chooseFiles(page, files) {
+  await openComposer(page);
   const [chooser] = await Promise.all([
     page.waitForEvent("filechooser"),
     page.getByRole("button", { name: "Attach files" }).click(),

@@ -160,3 +160,60 @@ for (const [language, catalog] of catalogs) {
     assert.equal(catalog.widget?.bot?.person, catalog.server?.bots?.person);
   });
 }
+
+/** The words that another one has replaced on staff's screens, each with its successor. */
+const RETIRED = {
+  en: [
+    [/disposition/i, "outcome"],
+    [/administrator/i, "admin"],
+    [/(?<![\w.])mails?\b(?! server| provider|\.example)/i, "email"],
+    [/\bpending (and \w+ )?tickets?\b|\b(ticket|status) (is )?pending\b/i, "waiting for customer"],
+    [/\bclosed? (a |this |the )?conversation|conversations? (is|are|was) closed/i, "end"],
+    [/\bsolved?\b/i, "resolve"],
+    [/\blog(ged)? (in|out)\b/i, "sign in, sign out"],
+    [/saved repl|quick repl/i, "canned reply"],
+  ],
+  de: [
+    [/Abschluss(code|grund)/, "Ergebnis"],
+    [/Nacharbeit/, "Nachbearbeitung"],
+  ],
+  "zh-Hans": [
+    [/暂扣/, "隔离"],
+    [/暂缓/, "稍后处理"],
+    [/话后处理/, "会话小结"],
+    [/处理人(?!员)/, "负责人"],
+  ],
+  "zh-Hant": [
+    [/暫扣/, "隔離"],
+    [/暫緩/, "稍後處理"],
+    [/後續處理/, "話後處理"],
+  ],
+};
+/** Keys that name the same thing. */
+const SYNONYMS = [
+  ["inboxTickets.TICKET_STATUS_PENDING", "inboxTickets.view-pending"],
+  ["inboxTickets.TICKET_STATUS_SNOOZED", "inboxTickets.view-snoozed"],
+  ["inboxTickets.TICKET_STATUS_RESOLVED", "inboxTickets.view-resolved", "inbox.code-resolved"],
+  ["inboxTickets.view-active", "wallboard.ticketsUnresolved"],
+  ["inboxTickets.resolve", "inbox.resolve"],
+  ["inboxTickets.snooze", "inbox.snooze"],
+  ["inboxTickets.assignee", "settingsRules.CONDITION_FIELD_ASSIGNEE"],
+  ["inbox.disposition", "reports.disposition", "settingsRules.CONDITION_FIELD_DISPOSITION"],
+  ["inbox.wrapUp", "reports.measure-wrap_up", "settingsRouting.wrapUp"],
+];
+
+for (const [language, retired] of Object.entries(RETIRED)) {
+  test(`${language} has one word for each thing`, () => {
+    const texts = textsOf(language);
+    // The words by which a search finds a setting include those of other products.
+    const shown = [...texts].filter(([key]) => /^(staff|components)\./.test(key) && !key.includes(".settingsSearch."));
+    const found = shown.flatMap(([key, text]) =>
+      retired.filter(([word]) => word.test(text)).map(([, successor]) => `${key}: say "${successor}"`),
+    );
+    assert.deepEqual(found, []);
+    for (const keys of SYNONYMS) {
+      const names = keys.map((key) => texts.get(`staff.${key}`));
+      assert.ok(names[0] && new Set(names).size === 1, `${keys}: ${names}`);
+    }
+  });
+}

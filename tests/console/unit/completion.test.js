@@ -45,3 +45,11 @@ test("a note mentions each user once, and a mail address is no mention", () => {
 test("a text is cut between characters", () => {
   assert.equal(withinBytes("你好", 5), "你");
 });
+
+test("a greeting does without a first name", () => {
+  const fill = (text, customerDisplayName) => fillVariables(text, { customerDisplayName, attributes: [] }, "Ada King");
+  assert.equal(fill("Hi {{customer.first_name}}, I am {{agent.first_name}}.", "Roe, Bob"), "Hi Bob, I am Ada.");
+  assert.equal(fill("Hi {{customer.first_name}},", "bob@x.test"), "Hi,");
+  assert.equal(fill("Thank you, <b>{{customer.first_name}}</b>.", ""), "Thank you<b></b>.");
+  assert.equal(fill("{{customer.first_name}}，您好！", ""), "您好！");
+});

@@ -3,7 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { foldChats, mergeRows, openMails, widgetState } from "../../../crates/apps/console/ui/inbox/timeline/rows.js";
+import {
+  foldChats,
+  lastMessageKey,
+  mergeRows,
+  openMails,
+  predatesRedaction,
+  widgetState,
+} from "../../../crates/apps/console/ui/inbox/timeline/rows.js";
 
 const CHAT = "c1-7";
 
@@ -49,10 +56,16 @@ test("events stay between the messages, and a clock that is behind reorders noth
   assert.deepEqual(texts(mergeRows(page([entry(1, "a"), entry(3, "b")], 3), stream)), ["a", "KIND_HELD", "b", "c"]);
 });
 
-test("each copy of a note replaces one note on the stream", () => {
+test("the copy of a note replaces that note on the stream, even after it was edited", () => {
   const notes = [1, 2].map((number) => ({ number, wallMs: String(number * 10), text: "ok" }));
-  const copy = entry(1, "ok", { public: false, actorKind: "ACTOR_KIND_STAFF", conversationSequence: "0" });
-  assert.deepEqual(texts(mergeRows(page([copy]), { id: CHAT, items: [], notes })), ["ok", "ok"]);
+  const copy = entry(1, "fine", { public: false, actorKind: "ACTOR_KIND_STAFF", conversationSequence: "0", number: 1 });
+  const change = entry(2, "", { kind: "ENTRY_KIND_NOTE_CHANGED", conversationId: "", number: 2 });
+  assert.deepEqual(texts(mergeRows(page([copy, change]), { id: CHAT, items: [], notes })), ["fine", "ok"]);
+});
+
+test("a translation that lacks a redaction of its message is stale", () => {
+  assert.equal(predatesRedaction("Karte ███, Code ███", "Card ███, code 123"), true);
+  assert.equal(predatesRedaction("Karte ███", "Card ███"), false);
 });
 
 test("edits, deletions and reactions mark the message that they refer to", () => {
@@ -126,4 +139,11 @@ test("a reply in a live chat is read only after the visitor's receipt", () => {
 test("a canceled reply is not a note", () => {
   const canceled = { actorKind: "ACTOR_KIND_STAFF", public: false, delivery: { state: "REPLY_STATE_CANCELED" } };
   assert.equal(mergeRows(page([entry(1, "a", canceled)]))[0].message.isNote, false);
+});
+
+test("a thread that is read opens at its last message, and not at a note or an automatic email", () => {
+  const note = entry(2, "note", { actorKind: "ACTOR_KIND_STAFF", public: false });
+  const away = entry(3, "away", { mail: { automatic: true } });
+  assert.equal(lastMessageKey(mergeRows(page([entry(1, "question"), note, away]))), "m question");
+  assert.equal(lastMessageKey(mergeRows(page([note]))), "m note");
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { groupsOf, movedPath } from "../../../crates/apps/console/ui/app/navigation.js";
-import { matching, ticketQuery, toQuery } from "../../../crates/apps/console/ui/search/query.js";
+import { isDate, matching, period, ticketQuery, toQuery } from "../../../crates/apps/console/ui/search/query.js";
 
 test("a group has only the screens that the user may open", () => {
   const groups = groupsOf(["incidents", "quality", "inbox", "search"]);
@@ -20,6 +20,8 @@ test("a group has only the screens that the user may open", () => {
 test("a bookmark of the desk or of a ticket leads to the inbox", () => {
   assert.equal(movedPath(["desk"]), "/inbox");
   assert.equal(movedPath(["tickets", "T1-7"]), "/inbox/all/T1-7");
+  assert.equal(movedPath(["conversations", "c1-7"]), "/inbox/all/c1-7");
+  assert.equal(movedPath(["conversations"]), "/inbox/live");
   assert.equal(movedPath(["team", "all"]), undefined);
 });
 
@@ -40,4 +42,15 @@ test("a query fits the services' limit, and a ticket's number loses its sign", (
 test("a keyword finds an entry, after the entries whose label matches", () => {
   const entries = [{ label: "Opening hours", keywords: "schedule holidays" }, { label: "My schedule" }];
   assert.deepEqual(matching(entries, "Schedule"), entries.toReversed());
+});
+
+test("a period includes both of its days, and a date before 1970 is still a limit", () => {
+  const day = (date) => new Date(`${date}T00:00`).getTime();
+  assert.deepEqual(period("2026-03-29", "2026-03-31"), {
+    fromWallMs: day("2026-03-29"),
+    beforeWallMs: day("2026-04-01"),
+  });
+  assert.deepEqual(period("", ""), { fromWallMs: 0, beforeWallMs: 0 });
+  assert.deepEqual(period("0002-01-01", "0020-01-01"), { fromWallMs: 0, beforeWallMs: 1 });
+  assert.deepEqual(["2026-03-29", "2026-13-01", "yesterday"].map(isDate), [true, false, false]);
 });

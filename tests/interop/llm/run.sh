@@ -96,7 +96,7 @@ command -v llama-server >/dev/null ||
 python3 -m venv "$cache/venv"
 "$cache/venv/bin/pip" install --quiet gguf==0.19.0 huggingface_hub numpy mcp==2.4.1
 if [[ $here/convert.py -nt $cache/chat.gguf || $here/convert.py -nt $cache/embeddings.gguf ]]; then
-    "$cache/venv/bin/python" "$here/convert.py" "$cache"
+    HF_HUB_CACHE=$cache/hub "$cache/venv/bin/python" -B "$here/convert.py" "$cache"
 fi
 # The grammar ends every reply after one word, so that a small model on one thread finishes in time.
 start_llama chat "$chat_port" --ctx-size 2048 --parallel 1 --grammar 'root ::= "Yes." | "No."' \

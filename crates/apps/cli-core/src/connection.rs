@@ -245,6 +245,12 @@ fn is_loopback(address: &str) -> bool {
     config::is_loopback_address(host_and_port(address))
 }
 
+/// Returns true if a link opens only on the machine that serves it.
+pub fn is_local_link(url: &str) -> bool {
+    let address = config::host_and_port(url).map(|(host, port)| format!("{host}:{port}"));
+    address.is_some_and(|address| is_loopback(&address))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -330,6 +336,16 @@ mod tests {
         assert_eq!(context.addresses_for(&own), ["a:1", "b:1"]);
         assert_eq!(context.addresses_for(&fallback), ["b:1"]);
         assert!(context.has_all(&fallback));
+    }
+
+    #[test]
+    fn link_is_local_only_if_its_host_is_loopback() {
+        for url in ["http://localhost:7400/welcome#a", "https://127.0.0.2/", "http://[::1]/a"] {
+            assert!(is_local_link(url), "{url}");
+        }
+        for url in ["https://localhost.example.com/", "https://example.com/localhost", ""] {
+            assert!(!is_local_link(url), "{url}");
+        }
     }
 
     #[test]

@@ -36,9 +36,8 @@ fn is_shorter(days: u32, before: u32) -> bool {
 }
 
 /// Returns each period with its name, in the order of the flags.
-fn periods(settings: &mut api::RetentionSettings) -> [(&'static str, &mut u32); 6] {
+fn periods(settings: &mut api::RetentionSettings) -> [(&'static str, &mut u32); 5] {
     [
-        ("transcripts", &mut settings.transcript_days),
         ("tickets", &mut settings.ticket_days),
         ("profiles", &mut settings.profile_days),
         ("files", &mut settings.file_days),
@@ -75,10 +74,7 @@ async fn show(conn: &CliConnection, _: ShowArgs) -> Result<(), CliError> {
 #[derive(Args)]
 #[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetArgs {
-    /// How long a conversation is kept after its end.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
-    transcripts: Option<u32>,
-    /// How long a resolved or merged ticket is kept.
+    /// How long a resolved or merged ticket is kept, and the transcript of a conversation after its end.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     tickets: Option<u32>,
     /// How long a customer's profile is kept after the last contact or edit.
@@ -105,8 +101,7 @@ struct SetArgs {
 async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
     let mut settings = current.settings.unwrap_or_default();
-    let given =
-        [args.transcripts, args.tickets, args.profiles, args.files, args.reports, args.audit];
+    let given = [args.tickets, args.profiles, args.files, args.reports, args.audit];
     let mut shortened = Vec::new();
     for ((name, period), days) in periods(&mut settings).into_iter().zip(given) {
         let days = days.unwrap_or(*period);

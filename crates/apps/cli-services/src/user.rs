@@ -7,7 +7,7 @@ use std::io::IsTerminal as _;
 use auth::v1;
 use clap::{Args, ValueEnum};
 use cli_core::args::ConnectionArgs;
-use cli_core::connection::CliConnection;
+use cli_core::connection::{CliConnection, is_local_link};
 use cli_core::contexts::Token;
 use cli_core::error::{CliError, Exit};
 use cli_core::labels::enum_label;
@@ -142,7 +142,18 @@ async fn invite(conn: &CliConnection, args: InviteArgs) -> Result<Exit, CliError
     conn.show(request, print_invitations).await
 }
 
+/// Says so if no one else can open `link`.
+fn warn_if_local(link: &v1::PasswordLink) {
+    if is_local_link(&link.url) {
+        eprintln!("links open only on the server itself, because it has no public address");
+        eprintln!("to set one, run: antiphon cluster address set https://support.example.com");
+    }
+}
+
 fn print_invitations(response: v1::InviteUsersResponse) {
+    if let Some(link) = response.invitations.iter().find_map(|invited| invited.link.as_ref()) {
+        warn_if_local(link);
+    }
     let mut table = new_table(&["NAME", "EMAIL", "STATE", "LINK"]);
     for invitation in response.invitations {
         let user = invitation.user.unwrap_or_default();
@@ -189,6 +200,7 @@ async fn link(conn: &CliConnection, args: LinkArgs) -> Result<Exit, CliError> {
             );
             eprintln!("to choose a mailbox, run: antiphon channel staff-mail ACCOUNT");
         }
+        warn_if_local(&link);
         outln!("{}", link.url);
     };
     conn.show(request, print).await

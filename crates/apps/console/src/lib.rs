@@ -127,6 +127,7 @@ impl Console {
         sites.retain(|site| seen.insert(site.url.clone()));
         let dev = self.node.dev_credentials;
         let sso_enabled = !self.context.config.borrow().oidc.issuer.is_empty();
+        let company = self.context.company();
         v1::GetConsoleInfoResponse {
             endpoints: sites.into_iter().map(endpoint).collect(),
             public_url: addresses.public().to_owned(),
@@ -137,7 +138,9 @@ impl Console {
                 && state.cluster.is_some()
                 && auth::needs_first_admin(&self.context.store.local_control()),
             dev,
-            company_name: self.context.company_name(),
+            company_name: company.name,
+            // `antiphon dev` starts with a sample configuration.
+            needs_setup: !dev && !company.setup_finished,
             pages_version: self.files.version(),
             wall_ms: self.context.now_ms(),
         }

@@ -13,7 +13,7 @@ use crate::Console;
 use crate::files::{not_found, relayed_asset};
 
 /// The screens of the staff console. The page itself interprets the rest of the path, and leads
-/// from `desk` and `tickets` to the inbox.
+/// from `desk`, `tickets` and `conversations` to the inbox.
 const SCREENS: [&str; 22] = [
     "sign-in",
     "setup",

@@ -27,14 +27,18 @@ fn lists_and_limits_of_the_console_are_current() {
     for schema in SCHEMAS {
         pool.decode_file_descriptor_set(schema.descriptors).unwrap();
     }
-    let code = scripts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/ui"));
-    let lists = entries("LISTS", &lists(&pool), &code);
-    let limits = entries("LIMITS", &limits(&pool), &code);
-    let module = format!(
-        "{HEADER}\nexport const LISTS = /** @type {{const}} */ ({{\n{lists}}});\n\n\
-         export const LIMITS = {{\n{limits}}};\n"
-    );
-    assert_generated("crates/apps/console/ui/lib/server.js", &module);
+    let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/ui");
+    // The widget uploads files too, and must not load the console's whole table for that.
+    for (name, readers) in [("server", ""), ("server-files", "lib/attachments.js")] {
+        let code = scripts(&pages.join(readers));
+        let lists = entries("LISTS", &lists(&pool), &code);
+        let limits = entries("LIMITS", &limits(&pool), &code);
+        let module = format!(
+            "{HEADER}\nexport const LISTS = /** @type {{const}} */ ({{\n{lists}}});\n\n\
+             export const LIMITS = {{\n{limits}}};\n"
+        );
+        assert_generated(&format!("crates/apps/console/ui/lib/{name}.js"), &module);
+    }
 }
 
 fn lists(pool: &DescriptorPool) -> Table {
@@ -51,6 +55,7 @@ fn lists(pool: &DescriptorPool) -> Table {
         ("routing.PRIORITY", names(keywords::PRIORITY)),
         ("routing.STRATEGY", names(keywords::STRATEGY)),
         ("routing.WRAP_UP", names(keywords::WRAP_UP)),
+        ("tickets.SIGNATURE_VARIABLES", tickets::SIGNATURE_VARIABLES.to_vec()),
         ("tickets.RULE_VARIABLES", ticket_model::RULE_VARIABLES.to_vec()),
         ("webhooks.EVENT_TYPES", webhooks::EVENT_TYPES.to_vec()),
     ];
@@ -79,6 +84,7 @@ fn limits(pool: &DescriptorPool) -> Table {
         ("requests.ARCHIVE_PAGE_MAX", requests::limits::ARCHIVE_PAGE.max.to_string()),
         ("requests.SHORT_BYTES_MAX", requests::limits::SHORT_BYTES_MAX.to_string()),
         ("teamchat.TEXT_BYTES_MAX", team_chat::TEXT_BYTES_MAX.to_string()),
+        ("tickets.LOGO_BYTES_MAX", tickets::LOGO_BYTES_MAX.to_string()),
         ("tickets.TIER_MAX", ticket_model::TIER_MAX.to_string()),
         ("voice.UPLOAD_BYTES_MAX", voice::UPLOAD_BYTES_MAX.to_string()),
     ];

@@ -9,6 +9,8 @@ use text::{fold, simplified, unaccented};
 
 /// Longer words are truncated, because they are identifiers or noise.
 const WORD_CHARS_MAX: usize = 40;
+/// The words of a query beyond this number are ignored. A set of them fits in a `u64`.
+const QUERY_WORDS_MAX: usize = 64;
 
 /// One unit of a text. Two words match if they share a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +29,7 @@ impl Word {
 }
 
 /// Returns true for Chinese characters, kana and Hangul.
-fn is_unspaced(character: char) -> bool {
+pub(crate) fn is_unspaced(character: char) -> bool {
     matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
 }
 
@@ -68,6 +70,17 @@ pub fn words(text: &str) -> Vec<Word> {
         previous = current;
     }
     words
+}
+
+/// Returns the distinct words of a query.
+pub(crate) fn query_words(text: &str) -> Vec<Word> {
+    let mut wanted: Vec<Word> = Vec::new();
+    for word in words(text) {
+        if wanted.len() < QUERY_WORDS_MAX && !wanted.contains(&word) {
+            wanted.push(word);
+        }
+    }
+    wanted
 }
 
 #[cfg(test)]

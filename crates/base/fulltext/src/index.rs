@@ -3,25 +3,29 @@
 //! All methods block. Only a [`Writer`] has threads, so an index that is never written has none.
 
 use std::collections::BTreeSet;
+use std::ops::{Bound, Range};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use tantivy::collector::TopDocs;
+use tantivy::collector::{Count, TopDocs};
 use tantivy::indexer::{IndexWriterOptions, NoMergePolicy};
 use tantivy::query::{
-    BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
+    BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, RangeQuery, TermQuery,
+    TermSetQuery,
 };
 use tantivy::schema::{
-    Field, IndexRecordOption, STORED, STRING, Schema, TextFieldIndexing, TextOptions, Value as _,
+    FAST, Field, IndexRecordOption, STORED, STRING, Schema, TextFieldIndexing, TextOptions,
+    Value as _,
 };
 use tantivy::store::Compressor;
 use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
 use tantivy::{
-    IndexBuilder, IndexReader, IndexSettings, IndexWriter, ReloadPolicy, TantivyDocument, Term,
+    IndexBuilder, IndexReader, IndexSettings, IndexWriter, Order, ReloadPolicy, TantivyDocument,
+    Term,
 };
 
-use crate::analysis::{Word, words};
+use crate::analysis::{Word, query_words, words};
 use crate::files::{BoundedMerges, Files, Unverified};
 use crate::recent::Recent;
 
@@ -29,8 +33,6 @@ use crate::recent::Recent;
 pub const WRITER_BYTES: usize = 32_000_000;
 /// The smallest buffer that tantivy accepts.
 const WRITER_BYTES_MIN: usize = 15_000_000;
-/// The words of a query beyond this number are ignored.
-const QUERY_WORDS_MAX: usize = 64;
 /// How much more a match in the title counts than one in the text.
 pub(crate) const TITLE_BOOST: f32 = 2.0;
 /// How much [`Index::open`] verifies. A slow disk reads it in a few seconds.
@@ -42,6 +44,7 @@ const SEARCHES_PER_MAPPING: u32 = 16;
 /// The size of a block of stored IDs. Each hit reads one.
 const STORE_BLOCK_BYTES: usize = 512;
 const TOKENIZER: &str = "words";
+const POSITION: &str = "position";
 
 type BoxedQuery = Box<dyn tantivy::query::Query>;
 
@@ -61,6 +64,8 @@ pub struct Document<'a> {
     pub text: &'a str,
     /// Exact terms for [`Query::filters`], which do not start with `!`.
     pub filters: &'a [String],
+    /// The place in the order of [`Index::list`], such as a time.
+    pub position: u64,
 }
 
 /// A search. The text has no operators.
@@ -82,8 +87,19 @@ pub struct Query<'a> {
 pub struct Hit {
     /// The document's ID.
     pub id: String,
-    /// The BM25 score.
+    /// The BM25 score. It has no meaning in a [`Listing`].
     pub score: f32,
+    /// The document's position. It has a meaning only in a [`Listing`].
+    pub position: u64,
+}
+
+/// The start of a list of matches.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Listing {
+    /// The matches with the highest positions, in descending order.
+    pub hits: Vec<Hit>,
+    /// The number of all matches, regardless of the limit.
+    pub total: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -92,6 +108,7 @@ pub(crate) struct Fields {
     pub(crate) title: Field,
     pub(crate) text: Field,
     filter: Field,
+    position: Field,
 }
 
 fn builder() -> (IndexBuilder, Fields) {
@@ -104,6 +121,7 @@ fn builder() -> (IndexBuilder, Fields) {
         title: builder.add_text_field("title", text.clone()),
         text: builder.add_text_field("text", text),
         filter: builder.add_text_field("filter", STRING),
+        position: builder.add_u64_field(POSITION, FAST),
     };
     let settings = IndexSettings {
         docstore_compression: Compressor::None,
@@ -234,12 +252,7 @@ impl Index {
 
     /// Like [`Self::search`], as if the recent changes were committed.
     pub fn search_with(&self, recent: &Recent, query: &Query<'_>) -> Result<Vec<Hit>, Error> {
-        let mut wanted: Vec<Word> = Vec::new();
-        for word in words(query.text) {
-            if wanted.len() < QUERY_WORDS_MAX && !wanted.contains(&word) {
-                wanted.push(word);
-            }
-        }
+        let wanted = query_words(query.text);
         if wanted.is_empty() || query.limit == 0 {
             return Ok(Vec::new());
         }
@@ -257,7 +270,7 @@ impl Index {
             let stored: TantivyDocument = searcher.doc(address)?;
             let id = stored.get_first(self.fields.id).and_then(|id| id.as_str());
             let id = id.filter(|id| !recent.replaces(id));
-            hits.extend(id.map(str::to_owned).map(|id| Hit { id, score }));
+            hits.extend(id.map(str::to_owned).map(|id| Hit { id, score, position: 0 }));
             if hits.len() == query.limit {
                 break;
             }
@@ -266,6 +279,54 @@ impl Index {
         hits.sort_by(|a, b| b.score.total_cmp(&a.score));
         hits.truncate(query.limit);
         Ok(hits)
+    }
+
+    /// Lists and counts the matches within a range of positions, as if the recent changes were
+    /// committed. An empty text matches every document.
+    ///
+    /// Unlike scores, positions do not change with the index. The next page is therefore the range
+    /// that ends at the last hit, also on another replica.
+    pub fn list(
+        &self,
+        recent: &Recent,
+        query: &Query<'_>,
+        positions: Range<u64>,
+    ) -> Result<Listing, Error> {
+        let wanted = query_words(query.text);
+        if positions.is_empty() || (wanted.is_empty() && !query.text.is_empty()) {
+            return Ok(Listing::default());
+        }
+        let position = |value| Term::from_field_u64(self.fields.position, value);
+        let within = RangeQuery::new(
+            Bound::Included(position(positions.start)),
+            Bound::Excluded(position(positions.end)),
+        );
+        let replaced = recent.ids().map(|id| Term::from_field_text(self.fields.id, id));
+        let mut required: Vec<(Occur, BoxedQuery)> = vec![
+            (Occur::Must, Box::new(within)),
+            (Occur::MustNot, Box::new(TermSetQuery::new(replaced))),
+        ];
+        if !wanted.is_empty() {
+            required.push((Occur::Must, self.text_query(&wanted, query.any_word)));
+        }
+        required.extend(query.filters.iter().map(|terms| self.filter_clause(terms)));
+        let searcher = self.reader.searcher();
+        self.searches.fetch_add(1, Ordering::Relaxed);
+        let top = TopDocs::with_limit(query.limit.max(1)).order_by_u64_field(POSITION, Order::Desc);
+        let (top, committed) = searcher.search(&BooleanQuery::new(required), &(top, Count))?;
+
+        let mut hits = recent.search(&searcher, self.fields, &wanted, query)?;
+        hits.retain(|hit| positions.contains(&hit.position));
+        let total = (committed + hits.len()) as u64;
+        for (position, address) in top {
+            let stored: TantivyDocument = searcher.doc(address)?;
+            if let Some(id) = stored.get_first(self.fields.id).and_then(|id| id.as_str()) {
+                hits.push(Hit { id: id.to_owned(), score: 0.0, position: position.unwrap_or(0) });
+            }
+        }
+        hits.sort_by_key(|hit| std::cmp::Reverse(hit.position));
+        hits.truncate(query.limit);
+        Ok(Listing { hits, total })
     }
 
     fn text_query(&self, wanted: &[Word], any_word: bool) -> BoxedQuery {
@@ -331,6 +392,7 @@ impl Writer {
         stored.add_text(fields.id, document.id);
         stored.add_text(fields.title, document.title);
         stored.add_text(fields.text, document.text);
+        stored.add_u64(fields.position, document.position);
         for term in document.filters {
             stored.add_text(fields.filter, term);
         }
@@ -422,7 +484,7 @@ mod tests {
         ] {
             let filters = &[filter.to_owned()];
             writer.delete(id);
-            writer.add(&Document { id, title, text, filters }).unwrap();
+            writer.add(&Document { id, title, text, filters, position: 0 }).unwrap();
         }
         writer.commit("4").unwrap();
         // A merge would create and delete files in the background.
@@ -489,7 +551,7 @@ mod tests {
             ("c", "", "My bag and my coat were lost on the way to the second airport", "closed"),
             ("d", "Lost bag", "Flüge", "open"),
         ] {
-            let document = Document { id, title, text, filters: &[filter.to_owned()] };
+            let document = Document { id, title, text, filters: &[filter.to_owned()], position: 0 };
             recent.put(&document);
             writer.delete(id);
             writer.add(&document).unwrap();
@@ -510,6 +572,34 @@ mod tests {
                 assert_eq!(found, ids, "{text} with {conditions}");
             }
             writer.commit("5").unwrap();
+        }
+    }
+
+    #[test]
+    fn a_listing_counts_each_document_once_and_follows_the_positions() {
+        let index = Index::in_memory().unwrap();
+        let mut writer = index.writer().unwrap();
+        let document = |id, text, position| Document { id, text, position, ..Document::default() };
+        for (id, position) in [("a", 1), ("b", 2), ("c", 3), ("d", 4), ("f", 6)] {
+            writer.add(&document(id, "bag", position)).unwrap();
+        }
+        writer.commit("1").unwrap();
+        let mut recent = Recent::default();
+        recent.delete("f");
+        for changed in [document("b", "coat", 2), document("c", "bags", 3), document("e", "bag", 5)]
+        {
+            recent.put(&changed);
+        }
+        for (text, positions, ids, total) in [
+            ("bag", 0..9, "ed", 4),
+            ("bag", 0..4, "ca", 2),
+            ("", 2..5, "dc", 3),
+            ("?", 0..9, "", 0),
+        ] {
+            let query = Query { text, limit: 2, ..Query::default() };
+            let listing = index.list(&recent, &query, positions).unwrap();
+            let found: String = listing.hits.into_iter().map(|hit| hit.id).collect();
+            assert_eq!((found.as_str(), listing.total), (ids, total), "{text}");
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! [`words`] splits text without knowing its language. An [`Index`] ranks documents by BM25. It is
 //! derived data, which its owner can always build again. [`Recent`] makes changes searchable before
-//! they are committed.
+//! they are committed. [`Highlighter`] finds the matches in a text.
 //!
 //! ```
 //! use fulltext::{Document, Index, Query};
@@ -18,9 +18,11 @@
 
 mod analysis;
 mod files;
+mod highlight;
 mod index;
 mod recent;
 
 pub use analysis::{Word, words};
-pub use index::{Document, Error, Hit, Index, Query, WRITER_BYTES, Writer};
+pub use highlight::{Highlighter, Passage};
+pub use index::{Document, Error, Hit, Index, Listing, Query, WRITER_BYTES, Writer};
 pub use recent::Recent;

@@ -47,6 +47,7 @@ struct Analyzed {
     title: Terms,
     text: Terms,
     filters: Vec<String>,
+    position: u64,
 }
 
 impl Analyzed {
@@ -88,6 +89,7 @@ impl Recent {
             title: Terms::of(document.title),
             text: Terms::of(document.text),
             filters: document.filters.to_vec(),
+            position: document.position,
         };
         self.documents.insert(document.id.to_owned(), Some(Arc::new(analyzed)));
     }
@@ -99,6 +101,11 @@ impl Recent {
 
     pub(crate) fn changes(&self) -> usize {
         self.documents.len()
+    }
+
+    /// Returns the IDs whose committed documents are outdated.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.documents.keys().map(String::as_str)
     }
 
     /// Returns true if the committed document with this ID is outdated.
@@ -137,7 +144,7 @@ impl Recent {
             let passes =
                 |list: &Vec<String>| list.iter().any(|condition| document.meets(condition));
             if words_found >= words_min && query.filters.iter().all(passes) {
-                hits.push(Hit { id: id.clone(), score });
+                hits.push(Hit { id: id.clone(), score, position: document.position });
             }
         }
         Ok(hits)

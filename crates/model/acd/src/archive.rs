@@ -22,6 +22,7 @@ use super::conversation::{Conversation, Phase};
 use super::event::Event;
 use super::idempotency::IDEMPOTENCY_TTL_MS;
 use super::queue_stats::CustomerRecord;
+use super::redaction::Redaction;
 use super::refusal::Refusal;
 use super::state::{CustomerRecordKey, State};
 use types::ids::{CellTime, ConversationId, LogIndex};
@@ -119,6 +120,8 @@ pub struct ArchiveRecord {
     pub rewrites: u64,
     /// The conversations that the last rewrite removed, in ascending order.
     pub erased: Arc<[LogIndex]>,
+    /// The redactions that the last rewrite applied.
+    pub redacted: Arc<[Redaction]>,
 }
 
 impl ArchiveRecord {

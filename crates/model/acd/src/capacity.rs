@@ -19,6 +19,8 @@ use types::routing_config::{AgentProfile, ChannelConfig, Requirement, Residency,
 
 /// Upper bound on the number of additional conversations counted for one agent.
 const SPARE_CAPACITY_MAX: u32 = 64;
+/// The channel in whose conversations an agent's capacity is shown to people.
+const WEB_CHANNEL: &str = "web";
 
 /// The capacity that an agent's conversations use. Derived from the conversations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -318,6 +320,33 @@ impl State {
     pub(crate) fn belongs_to_class(&self, agent: &Agent, class: &ClassKey) -> bool {
         is_eligible(agent, &class.requires)
             && class.members_of.as_ref().is_none_or(|queue| self.is_member(&agent.name, queue))
+    }
+
+    /// Returns how many chats an agent has, and how many they can have at a time if all further
+    /// ones are web chats. Calls and interruptible work are no chats.
+    pub fn chat_load(&self, agent: &Agent) -> (u32, u32) {
+        let parts = self.indexes.agents.get(&agent.name).map(|index| &index.load.channels);
+        let mut count = 0_u32;
+        let mut web_count = 0;
+        let mut free_units = agent.profile.capacity;
+        for part in parts.into_iter().flatten() {
+            if !self.channel(&part.channel).interruptible && !part.channel.is_voice() {
+                count = count.saturating_add(part.count);
+                free_units = free_units.saturating_sub(part.used);
+            }
+            if part.channel.as_str() == WEB_CHANNEL {
+                web_count = part.count;
+            }
+        }
+        let Ok(name) = ChannelId::new(WEB_CHANNEL) else {
+            return (count, count);
+        };
+        let configured = self.routing_config().and_then(|config| config.channels.get(&name));
+        let web = configured.unwrap_or(&ChannelConfig::WEB);
+        let by_units = free_units.checked_div(web.cost).unwrap_or(SPARE_CAPACITY_MAX);
+        let limit = if web.exclusive { Some(1) } else { count_max(web, &agent.profile, &name) };
+        let by_count = limit.map_or(by_units, |limit| limit.saturating_sub(web_count));
+        (count, count.saturating_add(by_units.min(by_count)))
     }
 
     /// Returns true if agents at `site` may serve a conversation.

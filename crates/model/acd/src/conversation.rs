@@ -171,6 +171,9 @@ pub struct Conversation {
     pub has_customer_written: bool,
     /// The total size of the messages, notes and posted notices, in bytes.
     pub message_bytes: u64,
+    /// The number of redactions. One that is applied after sealing only makes it nonzero.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub redactions: u32,
     /// Idempotency records for the requests of the last ten minutes, except messages and notes.
     pub requests: Vec<IdempotencyRecord>,
     /// The most recent routing decisions, oldest first.
@@ -180,6 +183,10 @@ pub struct Conversation {
     /// When the conversation is next checked for due timers, as recorded in the cell's index of
     /// deadlines. Never later than its earliest timer.
     pub deadline: Option<CellTime>,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// The lifecycle phase of a conversation.

@@ -24,6 +24,7 @@ use super::idempotency::IdempotencyRecord;
 use super::indexes::QueueSortKey;
 use super::purge::ArchiveRewrite;
 use super::queue_stats::{OfferOutcome, QueueOverride};
+use super::redaction::Redaction;
 use super::routing_decisions::RoutingDecision;
 use super::ticket_routing::TicketRouting;
 use super::transcript::{Item, RemarkItem};
@@ -502,6 +503,13 @@ pub enum Event {
     RemoteRequestsDequeued {
         /// The cell that made the requests.
         cell: CellId,
+    },
+    /// Text or files were removed from a conversation. Published to the customer and the owner.
+    Redacted {
+        /// The ID of the conversation.
+        conversation: ConversationId,
+        /// What was removed.
+        redaction: Arc<Redaction>,
     },
 }
 

@@ -26,6 +26,7 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::DetailsUpdated { .. }
         | Event::ItemAdded { .. }
         | Event::RemarkAdded { .. }
+        | Event::Redacted { .. }
         | Event::PhaseChanged { .. }
         | Event::QueueEntered { .. }
         | Event::OfferMade(_)
@@ -89,6 +90,7 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         Event::DetailsUpdated { conversation } => state.update_customer_details(conversation),
         Event::ItemAdded { conversation, item } => state.add_item(*conversation, item),
         Event::RemarkAdded { conversation, remark } => state.add_remark(*conversation, remark),
+        Event::Redacted { redaction, .. } => state.redact(redaction),
         Event::PhaseChanged { conversation, phase, owner_epoch } => {
             state.set_phase(*conversation, phase, *owner_epoch);
         }

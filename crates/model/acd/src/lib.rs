@@ -29,6 +29,7 @@ pub mod limits;
 pub mod meta;
 pub mod purge;
 pub mod queue_stats;
+pub mod redaction;
 pub mod routing_decisions;
 pub mod ticket_routing;
 pub mod transcript;

@@ -2,7 +2,8 @@
 //!
 //! An erased conversation is sealed at once, and leaves the state through the archive like any
 //! other. A *rewrite* then replaces the digest of its range by one that omits it, and each replica
-//! removes it from its files. No command names a customer, because commands stay in the log.
+//! removes it from its files. A rewrite also applies the [redactions](crate::redaction) of archived
+//! conversations. No command names a customer, because commands stay in the log.
 //!
 //! Invariant: a rewrite applies only to the exact ranges that it was computed from. The `archive`
 //! crate decides what is erased, and computes the digests.
@@ -14,6 +15,7 @@ use serde::Serialize;
 use super::archive::{ArchiveRecord, ArchivedRange};
 use super::checkpoint::Digest;
 use super::queue_stats::CustomerRecord;
+use super::redaction::Redaction;
 use super::state::{CustomerRecordKey, State};
 use types::ids::LogIndex;
 
@@ -21,6 +23,8 @@ use types::ids::LogIndex;
 pub const PURGE_BATCH_MAX: usize = 128;
 /// Maximum number of conversations that one rewrite removes. The state keeps their IDs.
 pub const REWRITE_CONVERSATIONS_MAX: usize = 4_096;
+/// Maximum number of redactions in one rewrite. The state keeps them.
+pub const REWRITE_REDACTIONS_MAX: usize = 32;
 
 /// The command that removes erased customers. What no longer applies is ignored, so it can be
 /// repeated.
@@ -33,6 +37,8 @@ pub struct Purge {
     pub customers: Vec<u64>,
     /// The new digests of ranges.
     pub rewrite: Option<ArchiveRewrite>,
+    /// What to remove from a conversation, unless it is sealed.
+    pub redaction: Option<Arc<Redaction>>,
 }
 
 /// Removes erased conversations from the digests of archived ranges.
@@ -44,6 +50,9 @@ pub struct ArchiveRewrite {
     pub ranges: Vec<RewrittenRange>,
     /// The conversations, in ascending order.
     pub erased: Arc<[LogIndex]>,
+    /// The redactions that the new digests include.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub redacted: Arc<[Redaction]>,
 }
 
 /// An archived range without its erased conversations.
@@ -63,12 +72,14 @@ impl ArchiveRecord {
         let exists = |new: &RewrittenRange| self.ranges.iter().any(|range| range.upto == new.upto);
         rewrite.number.checked_sub(1) == Some(self.rewrites)
             && rewrite.erased.len() <= REWRITE_CONVERSATIONS_MAX
+            && rewrite.redacted.len() <= REWRITE_REDACTIONS_MAX
             && rewrite.ranges.iter().all(exists)
     }
 
     pub(crate) fn rewrite(&mut self, rewrite: &ArchiveRewrite) {
         self.rewrites = rewrite.number;
         self.erased = rewrite.erased.clone();
+        self.redacted = rewrite.redacted.clone();
         for new in &rewrite.ranges {
             if let Some(range) = self.ranges.iter_mut().find(|range| range.upto == new.upto) {
                 let RewrittenRange { count, digest, .. } = *new;

@@ -1,6 +1,6 @@
 //! The content of a conversation: transcript items and internal notes.
 //!
-//! An item never changes once it is added. Items have gapless sequence numbers, and notes are
+//! Only a `redaction` changes an item. Items have gapless sequence numbers, and notes are
 //! numbered separately. Only a restore makes either numbering jump (see `era`). `decide` controls
 //! who may add them.
 

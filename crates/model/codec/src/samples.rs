@@ -27,6 +27,7 @@ use acd::cross_cell::{
 };
 use acd::limits::{Limits, SetLimits};
 use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
+use acd::redaction::{Place, Redaction, Span};
 use acd::routing_decisions::{RankMetric, RankedCandidate};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -493,6 +494,25 @@ fn migration_commands() -> BoxedStrategy<Command> {
     .boxed()
 }
 
+fn redactions() -> BoxedStrategy<Redaction> {
+    let places = prop_oneof![
+        any::<u64>().prop_map(|sequence| Place::Item(types::ids::Sequence(sequence))),
+        any::<u64>().prop_map(Place::Note),
+        any::<u64>().prop_map(|index| Place::Reason(LogIndex(index))),
+    ];
+    let span = (places, any::<u32>(), any::<u32>());
+    let span = span.prop_map(|(place, start, end)| Span { place, start, end });
+    let files = || proptest::collection::btree_set("[0-9a-f]{64}", 0..3);
+    (any::<u64>(), vec(span, 0..3), files(), files())
+        .prop_map(|(index, spans, removed_files, unnamed_files)| Redaction {
+            conversation: LogIndex(index),
+            spans,
+            removed_files,
+            unnamed_files,
+        })
+        .boxed()
+}
+
 fn purges() -> BoxedStrategy<Purge> {
     let indexes = || vec(any::<u64>().prop_map(LogIndex), 0..3);
     let range = any::<(u64, u64, [u8; 16])>().prop_map(|(upto, count, digest)| RewrittenRange {
@@ -500,12 +520,22 @@ fn purges() -> BoxedStrategy<Purge> {
         count,
         digest: Digest(digest),
     });
-    let rewrite =
-        (any::<u64>(), vec(range, 0..3), indexes()).prop_map(|(number, ranges, erased)| {
-            ArchiveRewrite { number, ranges, erased: erased.into() }
-        });
-    (indexes(), vec(any::<u64>(), 0..3), proptest::option::of(rewrite))
-        .prop_map(|(conversations, customers, rewrite)| Purge { conversations, customers, rewrite })
+    let rewrite = (any::<u64>(), vec(range, 0..3), indexes(), vec(redactions(), 0..2)).prop_map(
+        |(number, ranges, erased, redacted)| ArchiveRewrite {
+            number,
+            ranges,
+            erased: erased.into(),
+            redacted: redacted.into(),
+        },
+    );
+    let redaction = proptest::option::of(redactions().prop_map(Arc::new));
+    (indexes(), vec(any::<u64>(), 0..3), proptest::option::of(rewrite), redaction)
+        .prop_map(|(conversations, customers, rewrite, redaction)| Purge {
+            conversations,
+            customers,
+            rewrite,
+            redaction,
+        })
         .boxed()
 }
 

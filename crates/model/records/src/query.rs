@@ -153,6 +153,11 @@ impl Records {
         self.rows.range(index_range(kind, index_key), false).count()
     }
 
+    /// Returns the number of rows in all pages of a scan, without reading their records.
+    pub fn count_scan(&self, scan: &Scan) -> usize {
+        scan_range(scan).map_or(0, |keys| self.rows.range(keys, false).count())
+    }
+
     /// Returns the records of a kind that have [`REVISION_INDEX`] and were last written after
     /// `revision`, oldest first.
     pub fn written_after(
@@ -229,17 +234,9 @@ impl Records {
 
     /// Returns one page of a scan, and the cursor of the next page.
     fn scan(&self, scan: &Scan) -> (Vec<Arc<Record>>, String) {
-        let Some((low, high)) = positions(scan) else {
+        let Some(keys) = scan_range(scan) else {
             return Default::default();
         };
-        let section = match scan.order {
-            Order::Id => Section::Records,
-            Order::IndexKey => Section::IndexKeys,
-        };
-        let mut keys = section.rows_from(&scan.kind, low.as_bytes());
-        if let Some(high) = high {
-            keys.end = section.key(&scan.kind, high.as_bytes());
-        }
         let mut rows = self.rows.range(keys, scan.reverse);
         let mut records = rows.by_ref().map(|(key, value)| (self.resolve(&key, value), key));
         let found = page(&mut records, scan.limit, |(record, _)| record.bytes());
@@ -253,6 +250,20 @@ impl Records {
 fn index_range(kind: &str, index_key: &str) -> Range<Vec<u8>> {
     let key = |last| Section::IndexKeys.key(kind, &[index_key.as_bytes(), &[last]].concat());
     key(0)..key(1)
+}
+
+/// Returns the keys of the rows that remain of a scan, or `None` if nothing does.
+fn scan_range(scan: &Scan) -> Option<Range<Vec<u8>>> {
+    let (low, high) = positions(scan)?;
+    let section = match scan.order {
+        Order::Id => Section::Records,
+        Order::IndexKey => Section::IndexKeys,
+    };
+    let mut keys = section.rows_from(&scan.kind, low.as_bytes());
+    if let Some(high) = high {
+        keys.end = section.key(&scan.kind, high.as_bytes());
+    }
+    Some(keys)
 }
 
 /// Returns the inclusive lower and the exclusive upper position that remain of a scan, or `None` if

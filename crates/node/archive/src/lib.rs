@@ -11,7 +11,8 @@
 //! `anti_entropy` task verifies evicted ranges. It fetches missing or damaged records from one
 //! peer, or from all peers combined, and trusts them only by their hashes. Records that no member
 //! can read are reported as lost. The `read` and `search` modules serve queries, and
-//! `maintenance` scrubs and prunes the files. `purge` and `rewrite` remove erased customers.
+//! `maintenance` scrubs and prunes the files. `purge` and `rewrite` remove erased customers
+//! and redacted text.
 //!
 //! Files and indexes are in the `storage` crate. The `acd` crate decides when a conversation is
 //! sealed, and the `actors` crate proposes evictions.

@@ -1,5 +1,5 @@
 //! Finds what a replica still holds of erased customers, and removes it from the cell's state and
-//! from the archive's files.
+//! from the archive's files. Also writes the redactions of archived conversations into those files.
 //!
 //! A purge keeps no state of its own. Each call compares the replica with all tombstones and takes
 //! the next steps, so it resumes after any failure, and a replica that was down catches up. Every
@@ -11,8 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acd::conversation::Conversation;
-use acd::purge::{PURGE_BATCH_MAX, Purge, REWRITE_CONVERSATIONS_MAX};
+use acd::purge::{PURGE_BATCH_MAX, Purge, REWRITE_CONVERSATIONS_MAX, REWRITE_REDACTIONS_MAX};
 use acd::queue_stats::CustomerRecord;
+use acd::redaction::{self, Redaction};
+use actors::RedactionPages;
 use ports::{LeaderClient, read_records};
 use prost::Message as _;
 use proto_api::rpc::decode_response;
@@ -38,8 +40,10 @@ const NOT_CURRENT: &str = "the archive is being verified or repaired";
 struct Findings {
     /// The log index at which each erased conversation was sealed, by its ID.
     erased: BTreeMap<u64, u64>,
-    /// The unreadable records that the index attributes to an erased customer.
+    /// The unreadable records that the index attributes to an erased customer, or that have a redaction.
     unreadable: BTreeSet<u64>,
+    /// The redactions that the files lack, each with the log index that sealed its conversation.
+    redactions: Vec<(u64, Redaction)>,
 }
 
 /// Returns the time up to which a tombstone erases, in Unix milliseconds. A corrupt one erases
@@ -126,8 +130,11 @@ impl CellArchive {
     /// # Errors
     /// Returns what the purge is waiting for, without customer data. The caller tries again.
     pub async fn purge_erased(&self) -> Result<(), String> {
-        let view = &self.shared.view;
-        if view.with(|cell, _| cell.state().records().usage_of(TOMBSTONE).records == 0) {
+        let records = self.shared.view.records();
+        let count =
+            records.usage_of(TOMBSTONE).records + records.usage_of(redaction::RECORD_KIND).records;
+        drop(records);
+        if count == 0 {
             return Ok(());
         }
         let deadline = Instant::now() + ATTEMPT_DURATION;
@@ -161,7 +168,7 @@ impl CellArchive {
         if !found.has_conversations && customers.is_empty() {
             return Ok(());
         }
-        let purge = Purge { conversations: found.unsealed, customers, rewrite: None };
+        let purge = Purge { conversations: found.unsealed, customers, ..Purge::default() };
         if purge != Purge::default() {
             self.commit_purge(&purge).await?;
         }
@@ -198,16 +205,21 @@ impl CellArchive {
         if !self.is_current() {
             return Err(NOT_CURRENT.to_owned());
         }
-        let Findings { erased, unreadable } = self.find_erased().await?;
+        let mut findings = self.find_erased().await?;
+        self.find_redactions(&mut findings).await?;
+        let Findings { erased, unreadable, redactions } = findings;
         let evicted_upto = self.evicted_upto().0;
         let ranges = self.retained_ranges();
-        let is_settled = erased.is_empty() && unreadable.is_empty();
+        let is_covered = |sealed: u64| {
+            ranges.iter().any(|range| range.after.0 < sealed && sealed <= range.upto.0)
+        };
+        let is_settled = erased.is_empty() && unreadable.is_empty() && redactions.is_empty();
         let has_unreadable = !unreadable.is_empty();
         // No digest covers the records of expired and dropped ranges, so they need no command.
         let mut uncovered = unreadable;
         let mut covered = BTreeMap::new();
         for (conversation, sealed) in erased {
-            if ranges.iter().any(|range| range.after.0 < sealed && sealed <= range.upto.0) {
+            if is_covered(sealed) {
                 covered.insert(conversation, sealed);
             } else if sealed <= evicted_upto || self.is_stray(conversation, sealed) {
                 uncovered.insert(conversation);
@@ -219,13 +231,21 @@ impl CellArchive {
             self.invalidate();
         }
         removed.map_err(|error| error.to_string())?;
-        if !covered.is_empty() {
-            self.rewrite(&covered).await?;
+        let mut to_agree = Vec::new();
+        for (sealed, redaction) in redactions {
+            if is_covered(sealed) {
+                to_agree.push(redaction);
+            } else {
+                self.store_redacted(&[redaction]).await.map_err(|error| error.to_string())?;
+            }
+        }
+        if !covered.is_empty() || !to_agree.is_empty() {
+            self.rewrite(&covered, &to_agree).await?;
         }
         if is_settled && self.is_current() {
             Ok(())
         } else {
-            Err("erased conversations are being removed from the archive".to_owned())
+            Err("erased or redacted text is being removed from the archive".to_owned())
         }
     }
 
@@ -255,6 +275,29 @@ impl CellArchive {
             }
             scan.cursor = page.next_cursor;
         }
+    }
+
+    /// Compares every redaction with the archive, until one rewrite is full.
+    async fn find_redactions(&self, findings: &mut Findings) -> Result<(), String> {
+        let mut pages = RedactionPages::new("");
+        while let Some(page) = pages.next(&self.shared.node_archive.env, &self.shared.view).await? {
+            for redaction in page {
+                match self.redacted_records(std::slice::from_ref(&redaction)).await {
+                    Ok(changed) => {
+                        let sealed = changed.first().map(|record| record.sealed);
+                        findings.redactions.extend(sealed.map(|sealed| (sealed, redaction)));
+                    }
+                    Err(ArchiveError::Damaged { .. }) => {
+                        findings.unreadable.insert(redaction.conversation.0);
+                    }
+                    Err(error) => return Err(error.to_string()),
+                }
+                if findings.redactions.len() == REWRITE_REDACTIONS_MAX {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn find_conversations(

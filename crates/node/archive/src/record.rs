@@ -4,6 +4,7 @@
 //! the same index entries. Serialization is in the `codec` crate.
 
 use acd::conversation::{Conversation, Phase};
+use acd::redaction::Redaction;
 use actors::archive_key;
 use bytes::Bytes;
 use storage::archive::{ArchiveRecord, Hash16, blob_hash};
@@ -37,4 +38,18 @@ pub(super) fn record_hash(conversation: &Conversation) -> Hash16 {
 pub(super) fn decode_record(blob: Bytes) -> Option<ArchiveRecord> {
     let conversation = codec::archive::decode(&blob).ok()?;
     record(&conversation, blob)
+}
+
+/// Returns a record after those of `redactions` that concern it, or `None` if they change nothing.
+pub(super) fn redacted(stored: &ArchiveRecord, redactions: &[Redaction]) -> Option<ArchiveRecord> {
+    let own = redactions.iter().filter(|one| one.conversation.0 == stored.conversation);
+    let mut own = own.peekable();
+    own.peek()?;
+    let mut conversation = codec::archive::decode(&stored.blob).ok()?;
+    let mut is_changed = false;
+    for redaction in own {
+        is_changed |= redaction.apply(&mut conversation);
+    }
+    let blob = is_changed.then(|| codec::archive::encode(&conversation))?;
+    record(&conversation, blob.into())
 }

@@ -1,4 +1,4 @@
-//! The retention period of transcripts. See [`requests::retention`].
+//! The retention period of transcripts, which is that of tickets. See [`requests::retention`].
 
 use ports::LeaderClient;
 use proto_api::rpc::decode_response;
@@ -14,7 +14,7 @@ impl NodeArchive {
     /// Returns the period in days according to the local replica, or `None` for forever. It may be
     /// stale, so it never justifies a deletion.
     pub(super) fn local_retention_days(&self) -> Option<u32> {
-        Retention::from_replica(&self.control.records()).days(DataClass::Transcripts)
+        Retention::from_replica(&self.control.records()).days(DataClass::Tickets)
     }
 
     /// Returns the period in days according to the control group's leader. Returns `None` for
@@ -24,7 +24,7 @@ impl NodeArchive {
         let call = ForwardCall { group: CONTROL_GROUP, ..ForwardCall::new(&request) };
         let answer = timeout(PEER_CALL_TIMEOUT, LeaderClient::call(&self.forwarder, call)).await;
         let result = codec::records::query_result(decode_response(answer.ok()?).ok()?).ok()?;
-        let days = Retention::from_result(&result).days(DataClass::Transcripts);
+        let days = Retention::from_result(&result).days(DataClass::Tickets);
         days.filter(|_| self.env.clock.may_delete())
     }
 }

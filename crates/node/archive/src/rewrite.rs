@@ -1,4 +1,4 @@
-//! Rewrites archived ranges without their erased conversations.
+//! Rewrites archived ranges without their erased conversations and their redacted text.
 //!
 //! A replica computes the new digests from a copy that matches the old ones, and the cell commits
 //! them with the list of conversations. Only then does each replica remove those from its files. A
@@ -7,21 +7,32 @@
 //! The state keeps only the last list. The next rewrite therefore waits until a majority of the
 //! voters have applied it, and a replica that has missed a list repairs the range from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acd::archive::ArchivedRange;
 use acd::checkpoint::Digest;
 use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
+use acd::redaction::Redaction;
 use futures::future::join_all;
 use proto_internal::raft::v1::ArchiveCoverageRequest;
-use storage::archive::{Hash16, RecordHash, SealPosition, chain_step};
+use storage::archive::{ArchiveError, ArchiveRecord, Hash16, RecordHash, SealPosition, chain_step};
 use types::ids::LogIndex;
 
 use super::CellArchive;
 use super::peer_rpc::PEER_CALL_TIMEOUT;
+use super::record::redacted;
 
 /// How often a rewrite is proposed in a row. It is ignored if the current day has grown meanwhile.
 const PROPOSALS_MAX: usize = 4;
+
+/// What a rewrite does to one conversation.
+#[derive(Debug, Clone, Copy)]
+struct Change {
+    /// The log index that sealed it.
+    sealed: u64,
+    /// The hash of its redacted record, or `None` if it is erased.
+    hash: Option<Hash16>,
+}
 
 /// The digests of the start of a range, with and without the erased conversations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -35,13 +46,13 @@ struct Rehash {
 }
 
 impl Rehash {
-    fn add(&mut self, record: &RecordHash, is_erased: bool) {
+    fn add(&mut self, record: &RecordHash, change: Option<&Change>) {
         let Some(hash) = record.hash else {
             return;
         };
         self.old_digest = chain_step(self.old_digest, hash);
         self.old_count += 1;
-        if !is_erased {
+        if let Some(hash) = change.map_or(Some(hash), |change| change.hash) {
             self.digest = chain_step(self.digest, hash);
             self.count += 1;
         }
@@ -72,7 +83,7 @@ impl CellArchive {
         rewrites == 0 || (self.archive_record().rewrites >= rewrites && self.is_current())
     }
 
-    /// Removes the conversations of the last rewrite from the local files, if it has changed `range`
+    /// Applies the last rewrite to the local files, if it has changed `range`
     /// since the range was verified. After a failure, the range is repaired like a damaged one.
     pub(super) async fn apply_rewrite(&self, range: &ArchivedRange) {
         let record = self.archive_record();
@@ -84,13 +95,55 @@ impl CellArchive {
         if let Err(error) = self.shared.node_archive.store.erase(cell.0, erased).await {
             tracing::warn!(cell = cell.name(), %error, "failed to remove erased conversations");
         }
+        if let Err(error) = self.store_redacted(&record.redacted).await {
+            tracing::warn!(cell = cell.name(), %error, "failed to redact archived conversations");
+        }
+    }
+
+    /// Returns the local records that `redactions` change, as they are afterward.
+    pub(super) async fn redacted_records(
+        &self,
+        redactions: &[Redaction],
+    ) -> Result<Vec<ArchiveRecord>, ArchiveError> {
+        let node_archive = &self.shared.node_archive;
+        let mut records = Vec::new();
+        for id in BTreeSet::from_iter(redactions.iter().map(|one| one.conversation.0)) {
+            if let Some(stored) = node_archive.store.get(self.shared.cell.0, id).await? {
+                let redactions = redactions.to_vec();
+                let redact = move || redacted(&stored, &redactions);
+                records.extend(node_archive.env.compute.run(redact).await);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Writes redactions into the local files.
+    pub(super) async fn store_redacted(
+        &self,
+        redactions: &[Redaction],
+    ) -> Result<(), ArchiveError> {
+        let records = self.redacted_records(redactions).await?;
+        if records.is_empty() {
+            return Ok(());
+        }
+        self.shared.node_archive.store.replace(self.shared.cell.0, records).await
     }
 
     /// Proposes a rewrite without `erased`, which maps conversations to the log indexes that sealed
-    /// them. Success does not mean that the cell has accepted it.
-    pub(super) async fn rewrite(&self, erased: &BTreeMap<u64, u64>) -> Result<(), String> {
+    /// them, and with `redactions`. Success does not mean that the cell has accepted it.
+    pub(super) async fn rewrite(
+        &self,
+        erased: &BTreeMap<u64, u64>,
+        redactions: &[Redaction],
+    ) -> Result<(), String> {
         let before = self.archive_record();
         self.check_majority_applied(before.upto.0, before.rewrites).await?;
+        let mut changes = BTreeMap::new();
+        for record in self.redacted_records(redactions).await.map_err(|error| error.to_string())? {
+            let change = Change { sealed: record.sealed, hash: Some(record.blob_hash()) };
+            changes.insert(record.conversation, change);
+        }
+        changes.extend(erased.iter().map(|(&id, &sealed)| (id, Change { sealed, hash: None })));
         let mut progress: BTreeMap<LogIndex, Rehash> = BTreeMap::new();
         for _ in 0..PROPOSALS_MAX {
             let record = self.archive_record();
@@ -99,17 +152,18 @@ impl CellArchive {
             }
             let mut ranges = Vec::new();
             for range in &record.ranges {
-                if erased.values().any(|sealed| range.after.0 < *sealed && *sealed <= range.upto.0)
-                {
+                let seals = range.after.0 + 1..=range.upto.0;
+                if changes.values().any(|change| seals.contains(&change.sealed)) {
                     let start = Rehash { upto: range.after.0, ..Rehash::default() };
                     let rehash = progress.entry(range.after).or_insert(start);
-                    ranges.push(self.rehash(range, rehash, erased).await?);
+                    ranges.push(self.rehash(range, rehash, &changes).await?);
                 }
             }
             let rewrite = ArchiveRewrite {
                 number: record.rewrites + 1,
                 ranges,
                 erased: erased.keys().copied().map(LogIndex).collect(),
+                redacted: redactions.into(),
             };
             self.commit_purge(&Purge { rewrite: Some(rewrite), ..Purge::default() }).await?;
         }
@@ -136,18 +190,18 @@ impl CellArchive {
         }
     }
 
-    /// Reads the rest of a range from disk, and returns it without the erased conversations.
+    /// Reads the rest of a range from disk, and returns it as it is after `changes`.
     async fn rehash(
         &self,
         range: &ArchivedRange,
         rehash: &mut Rehash,
-        erased: &BTreeMap<u64, u64>,
+        changes: &BTreeMap<u64, Change>,
     ) -> Result<RewrittenRange, String> {
         let mut next = Some(SealPosition::last_of(rehash.upto));
         while let Some(after) = next {
             let page = self.local_hashes(range, after).await?;
             for record in &page.hashes {
-                rehash.add(record, erased.contains_key(&record.at.conversation));
+                rehash.add(record, changes.get(&record.at.conversation));
             }
             next = page.next;
         }
@@ -169,7 +223,8 @@ mod tests {
         let mut rehash = Rehash::default();
         for byte in hashes {
             let hash = byte.map(|byte| [byte; 16]);
-            rehash.add(&RecordHash { at: SealPosition::default(), hash }, *byte == Some(2));
+            let change = (*byte == Some(2)).then_some(&Change { sealed: 1, hash: None });
+            rehash.add(&RecordHash { at: SealPosition::default(), hash }, change);
         }
         rehash
     }

@@ -20,7 +20,7 @@ use types::ids::{CellId, LogIndex};
 
 use super::CellArchive;
 use super::quorum::RangeDigest;
-use super::record::record;
+use super::record::{record, redacted};
 use super::verified_ranges::LogSpan;
 
 /// Delay between applying a log entry and checking for conversations that are ready to archive, so
@@ -228,12 +228,18 @@ impl CellArchive {
     /// Appends records to the local archive. A stored record with the same ID but different content
     /// is discarded, because the new one is what the replicas agreed on. Records in ranges that
     /// were dropped for lack of space are skipped, and so are those that the last rewrite removed.
+    /// Those that it redacted are stored with their redactions.
     pub async fn append(&self, mut batch: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
         let store = &self.shared.node_archive.store;
         let dropped_upto = store.evicted_upto(self.shared.cell.0);
-        let erased = self.archive_record().erased;
-        let is_erased = |id| erased.binary_search(&LogIndex(id)).is_ok();
+        let agreed = self.archive_record();
+        let is_erased = |id| agreed.erased.binary_search(&LogIndex(id)).is_ok();
         batch.retain(|record| record.sealed > dropped_upto && !is_erased(record.conversation));
+        for record in &mut batch {
+            if let Some(changed) = redacted(record, &agreed.redacted) {
+                *record = changed;
+            }
+        }
         if batch.is_empty() {
             return Ok(());
         }

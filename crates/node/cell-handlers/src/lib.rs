@@ -32,6 +32,7 @@ mod pick;
 mod queue_position;
 mod reclassify;
 mod record_calls;
+mod redaction;
 mod remote_staffing;
 mod routing_hook;
 mod service_calls;

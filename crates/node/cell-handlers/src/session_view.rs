@@ -239,6 +239,7 @@ impl AgentSessionView {
             | Event::CustomerPresence { conversation, .. }
             | Event::MadeAsynchronous { conversation, .. }
             | Event::Routed { conversation, .. }
+            | Event::Redacted { conversation, .. }
             | Event::Rated { conversation, .. }
             | Event::Quarantined { conversation, .. }
             | Event::Ended { conversation, .. } => {

@@ -4,8 +4,8 @@ use acd::command::Command;
 use acd::reply::CommandResult;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
-    AnswerConversationRequest, AnswerConversationResponse, RouteConversationRequest,
-    RouteConversationResponse,
+    AnswerConversationRequest, AnswerConversationResponse, RedactConversationRequest,
+    RouteConversationRequest, RouteConversationResponse,
 };
 use requests::methods::{Handlers, Target};
 
@@ -20,6 +20,10 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.routed::<AnswerConversationRequest>(
         |request| Target::conversation(&request.conversation_id),
         |leader, request, _| Box::pin(leader.answer_conversation(request)),
+    );
+    handlers.routed::<RedactConversationRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.redact_conversation(request)),
     );
 }
 

@@ -20,9 +20,8 @@ const DEFAULT_PURGE_HOURS: u32 = 24;
 /// Data that shares a retention period. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataClass {
-    /// Archived conversations, and the records that describe them.
-    Transcripts = 1,
-    /// Resolved and merged tickets.
+    /// Resolved and merged tickets, archived conversations, and the records that describe them. A
+    /// ticket and its transcripts have the same text, so they share a period.
     Tickets = 2,
     /// Customer profiles.
     Profiles = 3,
@@ -36,8 +35,8 @@ pub enum DataClass {
 
 impl DataClass {
     /// Every class.
-    pub const ALL: [Self; 6] =
-        [Self::Transcripts, Self::Tickets, Self::Profiles, Self::Files, Self::Reports, Self::Audit];
+    pub const ALL: [Self; 5] =
+        [Self::Tickets, Self::Profiles, Self::Files, Self::Reports, Self::Audit];
 
     /// Returns the `expires_at_ms` of a record whose period starts at `start_wall_ms`. A later start
     /// gives a greater value.
@@ -54,9 +53,6 @@ impl DataClass {
 /// The retention periods in days, where 0 means forever.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Retention {
-    /// The period of [`DataClass::Transcripts`].
-    #[prost(uint32, tag = "1")]
-    pub transcript_days: u32,
     /// The period of [`DataClass::Tickets`].
     #[prost(uint32, tag = "2")]
     pub ticket_days: u32,
@@ -119,7 +115,6 @@ impl Retention {
     /// Returns a class's period in days, or `None` for forever.
     pub fn days(&self, class: DataClass) -> Option<u32> {
         let days = match class {
-            DataClass::Transcripts => self.transcript_days,
             DataClass::Tickets => self.ticket_days,
             DataClass::Profiles => self.profile_days,
             DataClass::Files => self.file_days,

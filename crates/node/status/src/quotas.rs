@@ -13,7 +13,7 @@ impl ProblemSource for NodeStatus {
             used: archive.bytes,
             limit: u64::from(archive.max_gib) << 30,
             advice: "at 100%, conversations are deleted before their retention ends; raise \
-                     storage.archive_max_gib or shorten the retention of transcripts",
+                     storage.archive_max_gib or shorten the retention of tickets",
         }));
         quotas.extend(self.wal.journal().map(|journal| Quota {
             name: "journal",

@@ -111,6 +111,8 @@ methods! { "Cell";
     RouteConversation(RouteConversationRequest) -> RouteConversationResponse;
     /// Records a staff author's reply.
     AnswerConversation(AnswerConversationRequest) -> AnswerConversationResponse;
+    /// Removes secrets from a conversation.
+    RedactConversation(RedactConversationRequest) -> RedactConversationResponse;
     /// Delivers another cell's requests for agents, its releases and its grants.
     ReservationExchange(ReservationExchangeRequest) -> ReservationExchangeResponse;
     /// Reports the presence of a remote agent who handles conversations in the cell.

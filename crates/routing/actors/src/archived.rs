@@ -12,6 +12,7 @@ use std::time::Duration;
 use acd::archive::ArchivedUpto;
 use acd::command::{Command, Open};
 use acd::conversation::{Conversation, Phase};
+use acd::redaction;
 use acd::refusal::Refusal;
 use acd::reply::CommandResult;
 use acd::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
@@ -24,6 +25,7 @@ use types::ids::{AccountId, AgentId, CellId, ConversationId, CustomerKey, LogInd
 use crate::error::CellActionError;
 use crate::event_targets;
 use crate::handle::CellHandle;
+use crate::redactions::RedactionPages;
 
 /// Maximum number of concurrent actions and reads that query the archive. Each costs a quorum round
 /// trip, a lookup and at most one request to every peer. That takes a few milliseconds, so the
@@ -320,8 +322,7 @@ impl CellHandle {
         if !may_be_archived {
             return Err(missing());
         }
-        let found = self.core.archive.conversation(id.cell.0, id.index.0).await;
-        match found.and_then(|bytes| bytes.map(|bytes| decode(&bytes)).transpose()) {
+        match self.read_redacted(id).await {
             Ok(Some(archived_record)) => Ok(Arc::new(archived_record)),
             Ok(None) => Err(missing()),
             Err(ports::ArchiveError::Lost) => Err(CellActionError::Lost { conversation: id }),
@@ -331,6 +332,25 @@ impl CellHandle {
                 Err(Refusal::JustArchived { conversation: id, retry_after_ms }.into())
             }
         }
+    }
+
+    /// Reads a conversation from the archive, and applies the redactions that its files may still lack.
+    async fn read_redacted(
+        &self,
+        id: ConversationId,
+    ) -> Result<Option<Conversation>, ports::ArchiveError> {
+        let Some(bytes) = self.core.archive.conversation(id.cell.0, id.index.0).await? else {
+            return Ok(None);
+        };
+        let mut found = decode(&bytes)?;
+        let mut pages = RedactionPages::new(&redaction::record_prefix(id.index));
+        let unreadable = |reason| ports::ArchiveError::Unreachable { reason };
+        while let Some(page) = pages.next(self.env(), &self.view()).await.map_err(unreadable)? {
+            for redaction in page {
+                redaction.apply(&mut found);
+            }
+        }
+        Ok(Some(found))
     }
 
     /// Answers a command from the archive. Returns `None` if the conversation is in the cell's

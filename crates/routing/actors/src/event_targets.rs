@@ -31,6 +31,7 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
         Event::Opened { conversation } => Some(conversation.id),
         Event::ItemAdded { conversation, .. }
         | Event::RemarkAdded { conversation, .. }
+        | Event::Redacted { conversation, .. }
         | Event::PhaseChanged { conversation, .. }
         | Event::OwnerChanged { conversation, .. }
         | Event::QueueEntered { conversation, .. }
@@ -73,6 +74,7 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
         }
         Event::ItemAdded { .. }
         | Event::RemarkAdded { .. }
+        | Event::Redacted { .. }
         | Event::PhaseChanged { .. }
         | Event::CustomerPresence { .. }
         | Event::MadeAsynchronous { .. }
@@ -103,6 +105,7 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
             | Event::MadeAsynchronous { .. }
             | Event::Routed { .. }
             | Event::MatchResumed { .. }
+            | Event::Redacted { .. }
             | Event::Ended { .. }
             | Event::Rated { .. }
             | Event::Quarantined { .. }

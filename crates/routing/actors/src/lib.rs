@@ -33,6 +33,7 @@ mod leases;
 pub mod metrics;
 mod proposer;
 mod rate_limit;
+mod redactions;
 mod replica;
 mod state_hashes;
 mod stream;
@@ -46,6 +47,7 @@ pub use error::CellActionError;
 pub use handle::{CellDeps, CellHandle, start_cell, start_standalone};
 pub use leader::{CellRegistry, ClientEdge, FaultAttribution, ReplicaHashes, VoterClient};
 pub use proposer::{BATCH_MESSAGES_MAX, LINGER};
+pub use redactions::RedactionPages;
 pub use replica::{CellReplica, ReplicaView, decode_failure, replica};
 pub use stream::{
     AgentStreamEvent, AgentSubscription, ConversationStreamEvent, ConversationSubscription,

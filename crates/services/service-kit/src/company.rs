@@ -8,6 +8,9 @@ pub struct Company {
     /// The name, such as `Meridian Travel`.
     #[prost(string, tag = "1")]
     pub name: String,
+    /// True once the console's setup list was completed or dismissed.
+    #[prost(bool, tag = "2")]
+    pub setup_finished: bool,
 }
 
 impl Company {
@@ -26,8 +29,13 @@ impl Settings for Company {
 crate::record_kind!(Company);
 
 impl ServiceContext {
+    /// Returns the company from the local replica.
+    pub fn company(&self) -> Company {
+        self.store.local_settings(Company::ID).unwrap_or_default()
+    }
+
     /// Returns the company's name from the local replica. It is empty if none was set.
     pub fn company_name(&self) -> String {
-        self.store.local_settings::<Company>(Company::ID).unwrap_or_default().name
+        self.company().name
     }
 }

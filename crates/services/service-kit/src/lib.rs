@@ -34,6 +34,7 @@ mod entity;
 pub mod erasures;
 mod failures;
 mod fence;
+mod first_name;
 mod idle;
 pub mod kinds;
 mod links;
@@ -53,6 +54,7 @@ mod peers;
 pub mod portable;
 mod private_hosts;
 mod purge;
+pub mod redaction;
 mod registry;
 #[cfg(test)]
 mod registry_test;
@@ -69,6 +71,7 @@ mod serial_numbers;
 mod settings;
 #[cfg(test)]
 mod settings_test;
+mod shared_read;
 mod signing;
 mod site_renames;
 mod spans;
@@ -114,6 +117,7 @@ pub use directory::{
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
+pub use first_name::first_name;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
     ChannelChange, ChannelInfo, Channels, ChatMention, ChatMessage, ChatReply, ChatRequest,
@@ -124,10 +128,11 @@ pub use links::{
     Knowledge, Link, Links, MailAddress, MailEnvelope, MeasureQuery, MeasureRow, MessageFile,
     MessageRelation, Models, NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData,
     Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, ReplySources,
-    RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search, SearchDocument,
-    SearchHit, SearchQuery, SearchSource, SenderRisk, SmallFile, SpokenSegment, StatusPeriod,
-    StoredFile, StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound,
-    TrainingTask, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
+    RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, SampleRating, SampleSurveys,
+    Schedules, Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource,
+    SenderRisk, SmallFile, SpokenSegment, StatusPeriod, StoredFile, StoredFiles, Thread,
+    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask, Transcription,
+    VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};
@@ -139,6 +144,7 @@ pub use ports::{ConversationPrivacy, Dispatcher, ProblemSource, Quota};
 pub use private_hosts::{address_refusal, authorize_private_host};
 pub use purge::{LocalCopies, Purges};
 pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan, TOPIC_FACT};
+pub use redaction::Redaction;
 pub use registry::{Declare, Registry, Responses};
 pub use requests::CONTROL_GROUP;
 pub use requests::retention::{DataClass, Retention};
@@ -150,6 +156,7 @@ pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
+pub use shared_read::SharedRead;
 pub use site_renames::{SiteRename, SiteRenameHook, SiteUses};
 pub use spans::Span;
 pub use store::Store;
@@ -219,7 +226,7 @@ impl ServiceContext {
     /// `ended_wall_ms` of 0 stands for now.
     pub fn expiry_after_archive_ms(&self, ended_wall_ms: u64) -> u64 {
         let start_ms = if ended_wall_ms == 0 { self.now_ms() } else { ended_wall_ms };
-        DataClass::Transcripts.expiry(start_ms + RETENTION_MARGIN_DAYS * DAY_MS)
+        DataClass::Tickets.expiry(start_ms + RETENTION_MARGIN_DAYS * DAY_MS)
     }
 }
 

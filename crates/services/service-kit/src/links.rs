@@ -12,8 +12,8 @@ use bytes::Bytes;
 use proto_api::v1::{Attachment, ConversationSummary, Principal, Refusal};
 use requests::errors::not_leader;
 
-use crate::Registry;
 use crate::portable::Portable;
+use crate::{Redaction, Registry};
 
 mod calls;
 mod channels;
@@ -31,7 +31,7 @@ pub use channels::{
 };
 pub use history::{
     Dimension, History, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionWaits,
-    SATISFIED_SCORE_MIN, StatusPeriod,
+    SATISFIED_SCORE_MIN, SampleRating, SampleSurveys, StatusPeriod,
 };
 pub use knowledge::{
     ArticleMatch, ArticleQuery, ArticleVerdict, HelpWidget, HelpWidgets, Knowledge, ReplySources,
@@ -40,7 +40,7 @@ pub use models::{
     ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, Models, SpokenSegment,
     ToolCall, ToolRound, Transcription,
 };
-pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
+pub use search::{Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource};
 pub use tickets::{
     ChannelChange, ChatMention, CustomerAccess, CustomerRequests, Delivery, Dialogue, Dialogues,
     EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageRelation, NewTicket,
@@ -116,6 +116,8 @@ pub struct Links {
     pub schedules: Hook<dyn Schedules>,
     /// A hook of `coaching`. Without it, scorecards have no quality score.
     pub quality: Hook<dyn Quality>,
+    /// A hook of `reporting`. Without it, the ratings of the sample history have no surveys.
+    pub sample_surveys: Hook<dyn SampleSurveys>,
     /// The tables of the scheduled data export, which `backup` writes.
     pub export_tables: Arc<parking_lot::Mutex<Vec<crate::ExportTable>>>,
     /// Every service whose records `search` indexes.
@@ -362,6 +364,8 @@ pub enum AssetKind {
     Image,
     /// A WAV file that callers hear.
     Sound,
+    /// A file of a canned reply. The settings for attachments apply to it.
+    ReplyFile,
 }
 
 /// Stores the files that outlive a conversation: those of tickets, and assets.
@@ -404,7 +408,29 @@ pub trait KeptFiles: Send + Sync {
     /// Returns `NOT_FOUND` if there is none with this ID.
     async fn get_asset(&self, kind: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal>;
 
-    /// Deletes an asset from [`Self::put_asset`], if it exists.
+    /// Returns a signed path for uploading an asset, which is deleted within a day unless
+    /// [`Self::keep_asset`] is called.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or `NOT_ALLOWED` if attachments are disabled.
+    fn asset_upload_path(&self, _: AssetKind, _name: &str, _bytes: u64) -> Result<String, Refusal> {
+        Err(requests::errors::internal("this store has no paths"))
+    }
+
+    /// Returns a signed path for downloading an asset.
+    fn asset_download_path(&self, _: AssetKind, _id: &str) -> Result<String, Refusal> {
+        Err(requests::errors::internal("this store has no paths"))
+    }
+
+    /// Keeps an uploaded asset until it is deleted. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is none with this ID.
+    async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
+        self.get_asset(kind, id).await.map(drop)
+    }
+
+    /// Deletes an asset, if it exists.
     async fn delete_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal>;
 }
 
@@ -586,9 +612,9 @@ pub struct DataSubject {
     pub conversation_ids: Vec<String>,
 }
 
-/// Exports and erases what one service stores about a customer.
+/// Exports, erases and redacts what one service stores about a customer.
 ///
-/// Both ask every cell. An erasure runs within a [`Fence`](crate::Fence), so it must delete through
+/// Export and erasure ask every cell. An erasure runs within a [`Fence`](crate::Fence), so it must delete through
 /// the record store, and must not spawn a task for that.
 #[async_trait::async_trait]
 pub trait PersonalData: Send + Sync {
@@ -600,6 +626,22 @@ pub trait PersonalData: Send + Sync {
 
     /// Deletes the stored data. This is idempotent.
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
+
+    /// Removes a redaction's secrets from whatever can repeat or quote a message. `subject` has only
+    /// the conversations of the redacted tickets. This is idempotent.
+    ///
+    /// There is no default, so that a new service cannot overlook it.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal>;
+
+    /// Updates the copies of a conversation's note, which said `former` and now says `text`.
+    async fn change_note(
+        &self,
+        _conversation_id: &str,
+        _former: &str,
+        _text: &str,
+    ) -> Result<(), Refusal> {
+        Ok(())
+    }
 
     /// Passes the identities that the service has data about to `search`, after a restore. A service
     /// needs this only if such an identity can have neither a profile nor a conversation.

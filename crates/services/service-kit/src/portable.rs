@@ -269,6 +269,9 @@ pub struct CannedReply {
     pub shortcut: String,
     /// The text, with Antiphon's variables.
     pub text: String,
+    /// What a mail gets in place of the text. May be empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub html: String,
     /// The only user who sees it. Absent for a shared reply.
     pub owner: Option<Staff>,
 }

@@ -541,6 +541,7 @@ async fn outsider_reads_and_changes_nothing_of_a_customer_with_any_rpc() {
         "ListSurveys",
         "ListTickets",
         "SearchCustomers",
+        "SearchTickets",
     ];
     for name in expected {
         assert!(revealing.contains(name), "{name} shows the queue's lead nothing: {revealing:?}");

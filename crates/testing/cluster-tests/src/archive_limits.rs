@@ -111,7 +111,7 @@ async fn shorter_retention_promptly_deletes_the_older_days_of_an_idle_cell() {
     let archives = archives(&dev);
     let client = client_of(&env, &dev.api_addresses());
     assert_eq!(found(&client).await, [new, old]);
-    let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
+    let settings = Some(RetentionSettings { ticket_days: 1, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
     sleep(EXPIRY_WAIT).await;
     for archive in &archives {
@@ -139,7 +139,7 @@ async fn transcript_that_is_archived_late_expires_by_the_day_of_its_end() {
     fast_forward(&env, SEAL_WAIT).await;
     let id = evicted(&dev, &id).await;
     assert_eq!(found(&client).await, [id]);
-    let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
+    let settings = Some(RetentionSettings { ticket_days: 1, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
     sleep(EXPIRY_WAIT).await;
     for archive in archives(&dev) {

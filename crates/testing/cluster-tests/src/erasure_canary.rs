@@ -50,18 +50,18 @@ const ERASED: [&str; 12] = [
     "ticket", "topic",
 ];
 /// The ID of another customer.
-const KEPT: &str = "kept";
+pub(crate) const KEPT: &str = "kept";
 const MAIL_ACCOUNT: &str = "mail-us";
 const MAIL_ADDRESS: &str = "zqxaddress@example.com";
 const BACKUPS: &str = "/backups";
 
-type Canaries = BTreeSet<&'static str>;
+pub(crate) type Canaries = BTreeSet<&'static str>;
 
-fn canary(word: &str) -> String {
+pub(crate) fn canary(word: &str) -> String {
     format!("{PREFIX}{word}")
 }
 
-fn canaries_in(bytes: &[u8]) -> Canaries {
+pub(crate) fn canaries_in(bytes: &[u8]) -> Canaries {
     // Most of a log segment is preallocated.
     let written = Vec::from_iter(bytes.chunks(4_096).filter(|page| *page != [0; 4_096])).concat();
     let text = String::from_utf8_lossy(&written);
@@ -121,7 +121,7 @@ fn canaries_in_blocks(bytes: &[u8]) -> Canaries {
 }
 
 /// Returns each file under `root` that has a canary, with its canaries.
-async fn grep(env: &Env, root: &Path) -> Vec<(PathBuf, Canaries)> {
+pub(crate) async fn grep(env: &Env, root: &Path) -> Vec<(PathBuf, Canaries)> {
     let mut matches = Vec::new();
     let mut dirs = vec![root.to_owned()];
     while let Some(dir) = dirs.pop() {
@@ -144,7 +144,7 @@ async fn grep(env: &Env, root: &Path) -> Vec<(PathBuf, Canaries)> {
     matches
 }
 
-fn all_of(matches: &[(PathBuf, Canaries)]) -> Canaries {
+pub(crate) fn all_of(matches: &[(PathBuf, Canaries)]) -> Canaries {
     matches.iter().flat_map(|(_, found)| found).copied().collect()
 }
 
@@ -169,7 +169,7 @@ async fn until_listed(admin: &Client, word: &str) {
 }
 
 /// Has a chat with a topic, a file, a reply and a survey. Returns its ID.
-async fn chat(env: &Env, address: &str, admin: &Client, ann: &Client) -> String {
+pub(crate) async fn chat(env: &Env, address: &str, admin: &Client, ann: &Client) -> String {
     let open = OpenRequest {
         display_name: canary("name"),
         language: "en".to_owned(),
@@ -209,7 +209,7 @@ async fn chat(env: &Env, address: &str, admin: &Client, ann: &Client) -> String 
 }
 
 /// Asks a bot what no article answers.
-async fn ask_bot(cluster: &DevCluster, admin: &Client, ann: &Client) {
+pub(crate) async fn ask_bot(cluster: &DevCluster, admin: &Client, ann: &Client) {
     let bot = Some(bots::v1::Bot { enabled: true, ..Default::default() });
     let set = bots::v1::SetBotRequest { account: "web-us".to_owned(), bot, ..Default::default() };
     admin.call(set).await.unwrap();

@@ -73,6 +73,7 @@ mod privilege_escalation;
 mod quality_stories;
 mod record_store;
 mod recover;
+mod redaction;
 mod regions;
 mod replace_node;
 mod reporting_stories;

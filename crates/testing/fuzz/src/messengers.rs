@@ -47,6 +47,7 @@ pub fn chat_formatting(data: &[u8]) {
     let restored = formatting::replace_marks(&text, |style| match style {
         Style::Bold => "**",
         Style::Italic => "_",
+        Style::Strike => "~~",
         Style::Code => "`",
     });
     assert_eq!(restored, text);

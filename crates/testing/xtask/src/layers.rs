@@ -21,8 +21,15 @@ pub const TESTKITS: &[&str] = &["testkit", "service-testkit", "fake-mail"];
 /// The crate through which services use each other.
 pub const SERVICE_KIT: &str = "service-kit";
 /// The crates in `services` that the other services may depend on.
-pub const SERVICE_LIBRARIES: &[&str] =
-    &[SERVICE_KIT, "channel-adapter", "channel-mail", "ticket-model", "ticket-records"];
+pub const SERVICE_LIBRARIES: &[&str] = &[
+    SERVICE_KIT,
+    "channel-adapter",
+    "channel-mail",
+    "inbox-stream",
+    "ticket-model",
+    "ticket-records",
+    "ticket-redaction",
+];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct AllowedImports {

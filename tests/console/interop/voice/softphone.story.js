@@ -64,7 +64,7 @@ test("an agent consults an outside number, returns, and then transfers the call 
 
 test("a supervisor listens and whispers, and the caller never hears them", async ({ voice }) => {
   const { ada, caller, conversationId } = await startTalk(voice);
-  const sue = await voice.staff("sue", `/conversations/${conversationId}`);
+  const sue = await voice.staff("sue", `/inbox/all/${conversationId}`);
   await button(sue.page, "Listen").click();
   await expectToHear(sue, "caller and ada");
   await expectTalk(ada, caller);

@@ -38,6 +38,7 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.tickets.v1.TicketService/GetTicketDownload",
     "/antiphon.tickets.v1.TicketService/GetTicketMail",
     "/antiphon.tickets.v1.TicketService/ListTickets",
+    "/antiphon.tickets.v1.TicketService/SearchTickets",
 ];
 const GET_CUSTOMER: &str = "/antiphon.customers.v1.CustomerService/GetCustomer";
 const GET_TICKET: &str = "/antiphon.tickets.v1.TicketService/GetTicket";

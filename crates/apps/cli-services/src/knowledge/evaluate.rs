@@ -10,7 +10,7 @@ use cli_core::OutputFormat;
 use cli_core::error::CliError;
 use cli_core::table::{new_table, render_table};
 use knowledge::v1::ArticleContent;
-use knowledge::{Evaluation, Trial};
+use knowledge::{Evaluation, Trial, Variant};
 use serde_json::{Value, json};
 
 const API_KEY_VARIABLE: &str = "ANTIPHON_EMBEDDINGS_API_KEY";
@@ -167,28 +167,57 @@ async fn embed(
     Ok(vectors)
 }
 
-fn print(trial: &Trial, counts: &Evaluation, output: OutputFormat) {
-    let articles = trial.articles.len();
-    let phrases: usize = trial.articles.values().map(|content| content.questions.len()).sum();
+/// One figure of an evaluation.
+struct Measure {
+    key: &'static str,
+    name: &'static str,
+    share: f64,
+}
+
+fn measures(trial: &Trial, counts: &Evaluation) -> Vec<Measure> {
     let (questions, others) = (trial.questions.len(), trial.out_of_scope.len());
+    let near_misses = counts.near_miss_answered;
     let mut rows = vec![
         ("top1", "Right article first", counts.top1, questions),
         ("top3", "Right article among the first three", counts.top3, questions),
         ("answered", "Answered by the bot", counts.answered, questions),
         ("answered_correct", "Right, of those answered", counts.answered_correct, counts.answered),
         ("helped", "Right article answered or offered", counts.helped, questions),
+        ("near_miss_answered", "Article removed, but answered", near_misses, questions),
     ];
     if others > 0 {
         let (answered, offered) = (counts.out_of_scope_answered, counts.out_of_scope_offered);
         rows.push(("out_of_scope_answered", "Out of scope, but answered", answered, others));
         rows.push(("out_of_scope_offered", "Out of scope, but offered articles", offered, others));
     }
-    let mut figures = json!({"articles": articles, "phrases": phrases, "questions": questions});
-    let mut table = new_table(&["MEASURE", "SHARE"]);
-    for (key, name, part, total) in rows {
+    let measure = |(key, name, part, total): (_, _, usize, usize)| {
         let share = part as f64 / total.max(1) as f64;
-        figures[key] = share.into();
-        table.add_row([name.to_owned(), format!("{:.1}%", share * 100.0)]);
+        Measure { key, name, share }
+    };
+    rows.into_iter().map(measure).collect()
+}
+
+fn print(trial: &Trial, evaluations: &[Evaluation; 3], output: OutputFormat) {
+    let articles = trial.articles.len();
+    let phrases: usize = trial.articles.values().map(|content| content.questions.len()).sum();
+    let questions = trial.questions.len();
+    let columns = evaluations.each_ref().map(|counts| measures(trial, counts));
+    let mut figures = json!({"articles": articles, "phrases": phrases, "questions": questions});
+    for (variant, column) in Variant::ALL.into_iter().zip(&columns) {
+        let object = match variant {
+            Variant::Original => &mut figures,
+            Variant::Greetings => &mut figures["with_greetings"],
+            Variant::Typos => &mut figures["with_typos"],
+        };
+        for measure in column {
+            object[measure.key] = measure.share.into();
+        }
+    }
+    let mut table = new_table(&["MEASURE", "AS GIVEN", "WITH GREETINGS", "WITH TYPOS"]);
+    for (row, measure) in columns[0].iter().enumerate() {
+        let [original, greeted, mistyped] =
+            columns.each_ref().map(|column| format!("{:.1}%", column[row].share * 100.0));
+        table.add_row([measure.name.to_owned(), original, greeted, mistyped]);
     }
     if matches!(output, OutputFormat::Json) {
         out!("{figures:#}\n");

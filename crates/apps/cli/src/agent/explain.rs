@@ -23,10 +23,10 @@ pub async fn run(conn: &CliConnection, agent: String) -> Result<Exit, CliError> 
 fn print(explanation: &api::ExplainAgentResponse) {
     let agent = explanation.agent.clone().unwrap_or_default();
     outln!(
-        "AGENT  {}   {} of {} capacity units in use, {}, idle for {}",
+        "AGENT  {}   {} of {}, {} in all, idle for {}",
         agent.agent,
-        agent.used_units,
-        agent.capacity,
+        agent.chats,
+        pluralize(agent.chats_max.into(), "chat", "chats"),
         pluralize(agent.conversations.into(), "conversation", "conversations"),
         format_duration(agent.idle_ms)
     );

@@ -215,11 +215,11 @@ fn print_agents(explanation: &api::ExplainConversationResponse) {
     if explanation.agents.is_empty() {
         return;
     }
-    let mut table = new_table(&["AGENT", "LOAD>", "WHY NOT OFFERED"]);
+    let mut table = new_table(&["AGENT", "CHATS>", "WHY NOT OFFERED"]);
     for verdict in &explanation.agents {
         let agent = verdict.agent.clone().unwrap_or_default();
         let why = describe_verdict(verdict, &agent);
-        let load = format!("{}/{}", agent.used_units, agent.capacity);
+        let load = format!("{} of {}", agent.chats, agent.chats_max);
         table.add_row([agent.agent, load, why]);
     }
     out!("{}", render_table(&table));

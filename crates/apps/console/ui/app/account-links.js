@@ -13,7 +13,7 @@ import { html, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { route } from "./router.js";
 
-/** Signs in with the new password, and then opens `path`. @typedef {(name: string, password: string, path: string) => void} OnPassword */
+/** Signs in with the new password. @typedef {(name: string, password: string) => void} OnPassword */
 
 const OPTIONS = { anonymous: true, timeoutMs: 20_000 };
 
@@ -60,7 +60,7 @@ export function FirstAdminForm({ onPassword }) {
     };
     const { user } = await connection.call("UserService/CreateFirstAdmin", request, OPTIONS);
     await connection.probe();
-    onPassword(user?.name ?? "", password, "/settings/start");
+    onPassword(user?.name ?? "", password);
   });
   const shown = error?.reason === "UNAUTHENTICATED" ? new ApiError({ message: t("setupRefused") }) : error;
   return html`<form onSubmit=${submit}>
@@ -80,7 +80,7 @@ function PasswordForm({ token, link, onPassword }) {
   const { submit, busy, error } = useSubmit(async ({ displayName, password = "" }) => {
     const request = { requestId: newId(), token, password, displayName: displayName?.trim() };
     const { name } = await connection.call("UserService/UsePasswordLink", request, OPTIONS);
-    onPassword(name, password, "/sign-in");
+    onPassword(name, password);
   });
   const company = connection.info.value?.companyName || "Antiphon";
   return html`<form onSubmit=${submit}>

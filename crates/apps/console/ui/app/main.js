@@ -19,7 +19,7 @@ function App() {
 }
 
 const moved = movedPath(route.value.segments);
-if (moved) navigate(moved, { replace: true });
+if (moved) navigate(moved + location.search, { replace: true });
 connection.heartbeatMethod = "AgentService/Heartbeat";
 if (!isSignInLink() && !isAccountLink()) restoreSession();
 // The screen's first reads wait for this stream.

@@ -1,6 +1,6 @@
 // How the screens are grouped in the navigation rail.
 
-/** @typedef {"inbox" | "team" | "customers" | "knowledge" | "conversations" | "wallboard" | "reports" | "measures" | "forecast" | "schedule" | "quality" | "coaching" | "surveys" | "incidents" | "search" | "cluster" | "settings"} ScreenName */
+/** @typedef {"inbox" | "team" | "customers" | "knowledge" | "wallboard" | "reports" | "measures" | "forecast" | "schedule" | "quality" | "coaching" | "surveys" | "incidents" | "search" | "cluster" | "settings"} ScreenName */
 
 /**
  * An entry of the rail. It opens its first screen, and the others are tabs. The palette leads to the search screen,
@@ -21,7 +21,7 @@ const GROUPS = [
   {
     name: "insights",
     icon: "chart-column",
-    screens: ["wallboard", "reports", "conversations", "surveys", "quality", "incidents"],
+    screens: ["wallboard", "reports", "surveys", "quality", "incidents"],
   },
   { name: "workforce", icon: "calendar-days", screens: ["schedule", "forecast", "coaching"] },
   { name: "cluster", icon: "server", screens: ["cluster"], isFooter: true },
@@ -34,8 +34,49 @@ export function groupsOf(allowed) {
   return groups.filter((group) => group.screens.length > 0);
 }
 
-/** Returns the inbox's address for a bookmark under `/desk` or `/tickets`, and otherwise undefined. @param {string[]} segments */
-export function movedPath([screen, id]) {
-  if (screen !== "desk" && screen !== "tickets") return undefined;
+/** The former settings pages, each with the page or the part that has its settings and its records now. */
+const MERGED_SETTINGS = new Map(
+  Object.entries({
+    agents: "users/people",
+    skills: "users/skills",
+    languages: "users/languages",
+    "agent-access": "access",
+    "ticket-limits": "access",
+    blocks: "spam/blocks",
+    attachments: "spam/attachments",
+    desk: "fields",
+    "ticket-fields": "fields",
+    intake: "rules/intake",
+    macros: "rules/macros",
+    procedures: "ai/procedures",
+    models: "ai/models",
+    keys: "integrations/keys",
+    webhooks: "integrations/webhooks",
+    crm: "integrations/crm",
+    "data-export": "export/reports",
+    regions: "sites/regions",
+    history: "configuration",
+    editor: "configuration/editor",
+  }),
+);
+/** The former lists of the channels, each with the tab of a channel that replaces it. */
+const CHANNEL_TABS = new Map(
+  Object.entries({ bots: "bot", surveys: "survey", callbacks: "callback", hotlines: "hotline" }),
+);
+
+/** @param {string} page @param {string} record */
+function movedSettingsPath(page, record) {
+  const tab = CHANNEL_TABS.get(page);
+  if (tab) return record ? `/settings/channels/${record}/${tab}` : `/settings/channels?find=${tab}`;
+  if (page === "phone" && record) return `/settings/channels/${record}`;
+  const merged = MERGED_SETTINGS.get(page);
+  return merged && `/settings/${merged}${record && `/${record}`}`;
+}
+
+/** Returns the new address for the bookmark of a page that has moved, and otherwise undefined. @param {string[]} segments */
+export function movedPath([screen, id, record = ""]) {
+  if (screen === "settings") return movedSettingsPath(id ?? "", encodeURIComponent(record));
+  if (screen === "conversations" && !id) return "/inbox/live";
+  if (!["desk", "tickets", "conversations"].includes(screen ?? "")) return undefined;
   return id && id !== "notifications" ? `/inbox/all/${encodeURIComponent(id)}` : "/inbox";
 }

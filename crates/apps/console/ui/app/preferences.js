@@ -10,8 +10,6 @@ export const preferences = {
   theme: storedSignal("theme", ""),
   /** Whether an offer or a customer's message plays a sound. */
   sound: storedSignal("sound", true),
-  /** Whether single keys are shortcuts outside text fields. WCAG 2.1.4 requires a way to turn them off. */
-  shortcuts: storedSignal("shortcuts", true),
 };
 
 /** Returns the user's languages, the best first. */

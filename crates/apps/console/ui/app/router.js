@@ -51,12 +51,19 @@ export function setQuery(changes) {
   navigate(url.pathname + url.search, { replace: true });
 }
 
-addEventListener("popstate", () => (route.value = read()));
-addEventListener("click", (event) => {
+/** Returns the address in the console that a click opens in this tab, if any. @param {MouseEvent} event */
+export function clickedPath(event) {
   const link = event.target instanceof Element ? event.target.closest("a") : null;
   const isPlainClick = !(event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
   if (!link || !isPlainClick || link.target || link.download || !/^\/[a-z]/.test(link.getAttribute("href") ?? ""))
-    return;
+    return undefined;
+  return link.pathname + link.search;
+}
+
+addEventListener("popstate", () => (route.value = read()));
+addEventListener("click", (event) => {
+  const path = clickedPath(event);
+  if (!path) return;
   event.preventDefault();
-  navigate(link.pathname + link.search);
+  navigate(path);
 });

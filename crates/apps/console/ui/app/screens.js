@@ -1,5 +1,6 @@
 // The console's screens. `navigation.js` groups them for the rail.
 
+import { connection } from "../lib/connection.js";
 import { signal } from "../lib/preact.js";
 import { hasRole, me } from "./session.js";
 
@@ -9,11 +10,12 @@ import { hasRole, me } from "./session.js";
  * @property {() => import("../lib/preact.js").Children} Screen Renders the screen's `<main>` element.
  * @property {() => void} [start] Starts work that continues on other screens. Called once.
  * @property {{value: number}} [badge] A signal with the count to show in the rail and the title.
+ * @property {{value: number}} [waitingChats] A signal with the number of chats that the title announces, which is part of the inbox.
  * @property {() => import("../lib/preact.js").Children} [Palette] Renders the command palette, which is part of the search.
  * @property {() => import("../lib/preact.js").Children} [Softphone] Renders the call bar, which is part of the inbox.
  * @property {() => import("../components/menu.js").MenuItems} [accountItems] Lists its entries for the account's menu.
  * @property {() => boolean} [confirmSignOut] Returns true if it asks the user first, and then signs them out itself.
- * @property {() => {path: string, title: string, keywords?: string, icon: import("../components/icon.js").IconName}[]} [pages] Lists its pages for the palette.
+ * @property {() => {path: string, title: string, place: string, keywords?: string, icon: import("../components/icon.js").IconName}[]} [pages] Lists its pages for the palette.
  */
 
 /**
@@ -30,12 +32,6 @@ export const SCREENS = [
   { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
   { name: "customers", icon: "contact", role: "ROLE_AGENT", load: () => import("../customers/index.js") },
   { name: "knowledge", icon: "book-open", role: "ROLE_AGENT", load: () => import("../knowledge/index.js") },
-  {
-    name: "conversations",
-    icon: "messages-square",
-    role: "ROLE_SUPERVISOR",
-    load: () => import("../conversations/index.js"),
-  },
   { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
   { name: "reports", icon: "chart-column", role: "ROLE_SUPERVISOR", load: () => import("../reports/index.js") },
   { name: "measures", icon: "info", role: "ROLE_AGENT", load: () => import("../measures/index.js") },
@@ -58,9 +54,11 @@ export function allowedScreens() {
   return SCREENS.filter((screen) => hasRole(screen.role));
 }
 
-/** Returns the screen on which the user starts. */
-export function homeScreen() {
-  return hasRole("ROLE_ADMIN") ? "cluster" : me().role === "ROLE_SUPERVISOR" ? "wallboard" : "inbox";
+/** Returns the address at which the user starts. */
+export function homePath() {
+  if (!hasRole("ROLE_ADMIN")) return hasRole("ROLE_SUPERVISOR") ? "/wallboard" : "/inbox";
+  if (connection.info.value?.needsSetup) return "/settings/start";
+  return me().agent ? "/inbox" : "/wallboard";
 }
 
 /** Loads the named screen, and then all others, because the node that serves them may fail later. @param {string} first */

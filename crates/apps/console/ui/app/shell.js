@@ -1,5 +1,6 @@
 // The frame around every screen: navigation, the connection banner, the palette and toasts.
 
+import { PublicAddressDialog } from "../cluster/address-warning.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
@@ -19,8 +20,9 @@ import { groupsOf } from "./navigation.js";
 import { useIsOutdated } from "./outdated.js";
 import { startPush } from "./push.js";
 import { navigate, route } from "./router.js";
-import { SCREENS, allowedScreens, homeScreen, loadScreens, modules } from "./screens.js";
+import { SCREENS, allowedScreens, homePath, loadScreens, modules } from "./screens.js";
 import { expired, hasRole, me, signOut } from "./session.js";
+import { listenToKeys, useShortcuts } from "./shortcuts.js";
 import { ExpiredDialog } from "./sign-in.js";
 
 /** @typedef {import("./navigation.js").Group} Group */
@@ -83,8 +85,11 @@ function badgeOf(names) {
 /** @param {{groups: Group[], current: import("./screens.js").Screen}} props */
 function Rail({ groups, current }) {
   const total = badgeCount(groups.flatMap((group) => group.screens));
-  const title = `${total > 0 ? `(${total}) ` : ""}${t(current.name)} · Antiphon`;
-  useEffect(() => {
+  const waiting = modules.value.inbox?.waitingChats?.value ?? 0;
+  const news = waiting > 0 ? `${t("chatsWaiting", { count: waiting })} · ` : "";
+  const title = `${total > 0 ? `(${total}) ` : ""}${news}${t(current.name)} · Antiphon`;
+  // Other effects wait for a frame, which a background tab does not draw.
+  useLayoutEffect(() => {
     document.title = title;
   }, [title]);
   const name = me().displayName || me().name;
@@ -103,7 +108,7 @@ function Rail({ groups, current }) {
     ${icon(group.icon)}${t(group.name)}${badgeOf(group.screens)}
   </a>`;
   return html`<nav class="rail" aria-label=${t("main")}>
-    <img class="logo" src=${import.meta.resolve("../favicon.svg")} alt="Antiphon" />
+    <a class="logo" href=${homePath()}><img src=${import.meta.resolve("../favicon.svg")} alt=${t("home")} /></a>
     ${groups.map(entry)}
     <${Menu} class="account" label=${t("account", { name })} items=${items}><${Avatar} name=${name} /><//>
   </nav>`;
@@ -152,17 +157,7 @@ function PendingPalette() {
 
 /** Shows the palette, which Ctrl+K or Cmd+K opens unless another dialog is open. */
 function CommandPalette() {
-  useLayoutEffect(() => {
-    /** @param {KeyboardEvent} event */
-    function onKeyDown(event) {
-      if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.altKey || event.shiftKey)
-        return;
-      event.preventDefault();
-      if (!document.querySelector("dialog[open]")) openPalette();
-    }
-    addEventListener("keydown", onKeyDown, { capture: true });
-    return () => removeEventListener("keydown", onKeyDown, { capture: true });
-  }, []);
+  useShortcuts({ palette: openPalette });
   return isPaletteOpen.value ? html`<${modules.value.search?.Palette ?? PendingPalette} />` : null;
 }
 
@@ -190,8 +185,10 @@ function CurrentScreen({ screen }) {
 export function Shell() {
   const named = SCREENS.find(({ name }) => name === route.value.segments[0]);
   const screen =
-    named ?? /** @type {import("./screens.js").Screen} */ (SCREENS.find(({ name }) => name === homeScreen()));
-  useEffect(() => void (named || navigate(`/${screen.name}`, { replace: true })), [named]);
+    named ??
+    /** @type {import("./screens.js").Screen} */ (SCREENS.find(({ name }) => name === homePath().split("/")[1]));
+  useEffect(() => void (named || navigate(homePath(), { replace: true })), [named]);
+  useLayoutEffect(() => listenToKeys(document), []);
   useEffect(() => {
     startChanges();
     startPush();
@@ -211,9 +208,10 @@ export function Shell() {
         ${Softphone && html`<${Softphone} />`}
         <${ConnectionBanner} />${tabbed && html`<${GroupTabs} group=${tabbed} current=${screen} />`}
       </div>
-      <${CurrentScreen} screen=${screen} />
+      ${named && html`<${CurrentScreen} screen=${screen} />`}
     </div>
     <${CommandPalette} />
+    <${PublicAddressDialog} />
     <${Toasts} />
     ${expired.value && html`<${ExpiredDialog} />`}
   </div>`;

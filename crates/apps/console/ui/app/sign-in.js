@@ -116,9 +116,9 @@ export function SignInPage() {
     document.title = `${t("signIn")} · Antiphon`;
   });
   /** @type {import("./account-links.js").OnPassword} */
-  function onPassword(name, password, path) {
+  function onPassword(name, password) {
     setSavedFor(name);
-    navigate(path, { replace: true });
+    navigate("/sign-in", { replace: true });
     // If a second factor is needed, the sign-in form asks for it.
     signIn({ name, password }).catch(() => {});
   }

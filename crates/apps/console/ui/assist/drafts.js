@@ -12,7 +12,7 @@ import { MODEL_CALL, optionsOf, subjectOf, translationOf } from "./options.js";
 
 /**
  * Returns the composer's button, and the notice that accompanies a suggestion until the draft is empty again.
- * @param {string} id @param {string} draft @param {(text: string) => void} onText
+ * @param {string} id @param {string | undefined} draft Undefined while the agent writes a note. @param {(text: string) => void} onText
  */
 export function useSuggestedReply(id, draft, onText) {
   const action = useAction();

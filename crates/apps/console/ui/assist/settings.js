@@ -7,7 +7,7 @@ import { confirmAction, showDialog, showForm } from "../components/form-dialogs.
 import { icon } from "../components/icon.js";
 import { allPages, badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
-import { AddButton, Page, Panel } from "../components/page.js";
+import { AddButton, PageSection, Panel } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
@@ -186,7 +186,7 @@ export function Models() {
   const add =
     stored &&
     html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
-  return html`<${Page} title=${t("title")} text=${t("intro")} actions=${add}>
+  return html`<${PageSection} title=${t("title")} text=${t("intro")} actions=${add}>
     ${whenLoaded(query, () => stored && html`<div class="stack">${endpointList(stored)}<${Features} stored=${stored} /></div>`)}
   <//>`;
 }

@@ -3,8 +3,7 @@
 import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
-import { Transcript } from "../components/transcript.js";
-import { languageName } from "../conversations/summary.js";
+import { languageName } from "../inbox/conversation/summary.js";
 import { useReads } from "../inbox/reads.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
@@ -13,8 +12,6 @@ import { language } from "../lib/i18n.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { MODEL_CALL, optionsOf, setTranslation, subjectOf, translationOf } from "./options.js";
-
-/** @typedef {Parameters<typeof Transcript>[0]} TranscriptProps */
 
 /** How many of the latest messages are translated when an agent joins. */
 const MESSAGES_MAX = 30;
@@ -84,14 +81,11 @@ function useStored(conversationId, items) {
   return query;
 }
 
-/** A transcript with the translations that its agents saw and what they typed. @param {TranscriptProps} props */
-export function TranslatedTranscript(props) {
-  const translations = useStored(props.conversation.conversationId, props.items).data?.translations;
-  const readings = useMemo(
-    () => readingsOf(props.items, translations ?? []),
-    [props.items, translations, language.value],
-  );
-  return html`<${Transcript} ...${props} readings=${readings} />`;
+/** Returns the translations that a conversation's agents saw, and what they typed. @param {import("../inbox/conversation/watch.js").Watched} [watched] */
+export function useStoredReadings(watched) {
+  const items = watched?.items ?? [];
+  const translations = useStored(watched && items.length > 0 ? watched.id : "", items).data?.translations;
+  return useMemo(() => readingsOf(items, translations ?? []), [watched?.items, translations, language.value]);
 }
 
 /**

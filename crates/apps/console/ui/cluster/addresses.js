@@ -18,7 +18,7 @@ const REFRESH_MS = 10_000;
 const loadAddresses = async () => (await connection.call("AddressService/GetAddresses", {})).addresses;
 
 /** @param {{change: Change, onDone: () => void, onClose: () => void}} props */
-function ChangeDialog({ change: { requestId, kind, url, site }, onDone, onClose }) {
+export function ChangeDialog({ change: { requestId, kind, url, site }, onDone, onClose }) {
   /** @param {Record<string, string>} values */
   async function submit(values) {
     if (kind === "former") await connection.call("AddressService/RemoveFormerAddress", { requestId, url });

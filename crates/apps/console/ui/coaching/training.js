@@ -90,7 +90,6 @@ export function Training() {
     POLL_MS,
   );
   return whenLoaded(query, ([{ assignments, truncated }, known]) => {
-    const screen = hasRole("ROLE_SUPERVISOR") ? "conversations" : "inbox/all";
     return html`<div class="toolbar">
         <p class="soft grow">${t("trainingText")}</p>
         ${hasRole("ROLE_SUPERVISOR") && html`<${AddButton} label=${t("assign")} onClick=${() => showAssign(known, query.reload)} />`}
@@ -105,7 +104,7 @@ export function Training() {
             t("topic"),
             ({ title, conversationId }) =>
               conversationId
-                ? html`<a class="link cell" href="/${screen}/${encodeURIComponent(conversationId)}">${plain(title)}</a>`
+                ? html`<a class="link cell" href="/inbox/all/${encodeURIComponent(conversationId)}">${plain(title)}</a>`
                 : title,
           ],
           [t("agent"), ({ agent }) => agentName(agent)],

@@ -52,7 +52,8 @@ export function Dialog({
   }
   /** @param {Event} event */
   function noteText({ target }) {
-    if (target instanceof HTMLTextAreaElement) setText("written");
+    if (target instanceof HTMLTextAreaElement || (target instanceof HTMLElement && target.isContentEditable))
+      setText("written");
   }
   return html`<dialog ref=${dialog} class="dialog ${wide ? "wide" : ""}" aria-labelledby=${id} onCancel=${guardText} onClose=${onClose}>
     <form onInput=${noteText} onSubmit=${submit}>

@@ -41,6 +41,17 @@ export function Page({ title, text, parent, actions, children }) {
   </div>`;
 }
 
+/** One of several subjects on a page. @param {{title: string, text?: string, actions?: Children, children?: Children}} props */
+export function PageSection({ title, text, actions, children }) {
+  return html`<section class="page-section">
+    <div class="row heading">
+      <div class="grow"><h2>${title}</h2>${text && html`<p class="soft">${text}</p>`}</div>
+      ${actions && html`<div class="row">${actions}</div>`}
+    </div>
+    ${children}
+  </section>`;
+}
+
 /** @param {{label: string, onClick: () => void}} props */
 export function AddButton({ label, onClick }) {
   return html`<button type="button" class="btn primary" onClick=${onClick}>${icon("plus")}${label}</button>`;
@@ -86,7 +97,8 @@ export function PageForm({
     event.preventDefault();
     if (canSubmit) void action.run(onSubmit);
   }
-  return html`<form class="stack" onSubmit=${submit}>
+  const isUnsaved = draft.changes.length > 0 && !action.busy;
+  return html`<form class="stack" data-unsaved=${isUnsaved ? "" : undefined} onSubmit=${submit}>
     ${panels.slice(0, foldFrom)}
     ${
       panels.length > foldFrom &&

@@ -10,9 +10,9 @@ const linkify = new LinkifyIt({ maxLength: 2_048 });
 
 /** The library's own search needs a space before a link, and Chinese has none. */
 const SCHEME = /[hH][tT]{2}[pP][sS]?:(?=\/\/)|(?<![\w@./-])www\.(?=[\w-]+\.\w)/u;
-/** Whole words within one line that are marked as `**bold**`, `_italic_` or code. */
+/** Whole words within one line that are marked as `**bold**`, `_italic_`, `~~struck~~` or code. */
 const STYLED =
-  /(?<![^\s([{"'\u2000-\u{10ffff}])(?:\*\*(?!\s)[^*\n]+(?<!\s)\*\*|(?<!\p{L})_(?!\s)(?:[^_\n]|(?<=\w)_(?=\w))+(?<!\s)_|`(?!\s)[^`\n]+(?<!\s)`)(?![.,:]?\w)/u;
+  /(?<![^\s([{"'\u2000-\u{10ffff}])(?:\*\*(?!\s)[^*\n]+(?<!\s)\*\*|(?<!\p{L})_(?!\s)(?:[^_\n]|(?<=\w)_(?=\w))+(?<!\s)_|(?<!\p{L})~~(?!\s)[^~\n]+(?<!\s)~~|`(?!\s)[^`\n]+(?<!\s)`)(?![.,:]?\w)/u;
 /** A Latin host name in a language that continues its sentence without a space. */
 const HOST_IN_SENTENCE = /^https?:\/\/(?:[a-z\d-]+\.)+[a-z]{2,}(?=[\u0e00-\u0e7f\u3040-\u9fff\uac00-\ud7af][^./]*$)/i;
 /** A host name with Greek or Cyrillic letters, which can look like Latin ones. */
@@ -45,6 +45,7 @@ function link(written) {
 /** @param {string} marked @param {Decorate} decorate @returns {Children} */
 function styled(marked, decorate) {
   if (marked[0] === "*") return html`<b>${format(marked.slice(2, -2), false, decorate)}</b>`;
+  if (marked[0] === "~") return html`<s>${format(marked.slice(2, -2), false, decorate)}</s>`;
   if (marked[0] === "_") return html`<i>${format(marked.slice(1, -1), false, decorate)}</i>`;
   return html`<code>${marked.slice(1, -1)}</code>`;
 }
@@ -69,9 +70,10 @@ export function format(text, isVerbatim, decorate) {
   return [...parts, decorate(text.slice(end))];
 }
 
-/** Returns the text that the result of `format` shows. @param {unknown} part @returns {string} */
+/** Returns the text that the result of `format` shows. Struck text keeps its marks, or it would read as valid. @param {unknown} part @returns {string} */
 export function textOf(part) {
   if (typeof part === "string") return part;
   if (Array.isArray(part)) return part.map(textOf).join("");
-  return textOf(/** @type {{props: {children: unknown}}} */ (part).props.children);
+  const { type, props } = /** @type {{type: string, props: {children: unknown}}} */ (part);
+  return type === "s" ? `~~${textOf(props.children)}~~` : textOf(props.children);
 }

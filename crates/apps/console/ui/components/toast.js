@@ -12,13 +12,17 @@ const TOASTS_MAX = 3;
 const toasts = signal(/** @type {{text: string, tone: "ok" | "bad" | "accent", action?: Action}[]} */ ([]));
 
 /** @param {object} entry */
-const dismiss = (entry) => (toasts.value = toasts.value.filter((other) => other !== entry));
+const dismiss = (entry) => (toasts.value = toasts.peek().filter((other) => other !== entry));
 
-/** @param {string} text @param {"ok" | "bad" | "accent"} [tone] @param {Action} [action] */
+/** Returns a function that removes it early. @param {string} text @param {"ok" | "bad" | "accent"} [tone] @param {Action} [action] */
 export function toast(text, tone = "ok", action = undefined) {
   const entry = { text, tone, action };
-  toasts.value = [...toasts.peek(), entry].slice(-TOASTS_MAX);
+  const shown = toasts.peek();
+  // One with an action, such as Undo, is the last to make room.
+  if (shown.length >= TOASTS_MAX) dismiss(shown.find((other) => !other.action) ?? shown[0] ?? entry);
+  toasts.value = [...toasts.peek(), entry];
   setTimeout(() => dismiss(entry), action?.durationMs ?? (tone === "bad" ? 10_000 : 4_000));
+  return () => void dismiss(entry);
 }
 
 /** Shows a failed call. Use it as `call(...).catch(toastError)`. @param {unknown} error */

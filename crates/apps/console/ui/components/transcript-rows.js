@@ -5,19 +5,18 @@ import { dateTime, time } from "../lib/format.js";
 import { MENTION, agentName, queueName, userName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { Attachments } from "./attachments.js";
-import { failureText, routeChangeText, statusOf } from "./delivery.js";
+import { failureText } from "./delivery.js";
 import { icon } from "./icon.js";
 import { splitQuote } from "./quote.js";
 import { Avatar, MessageText, plain } from "./text.js";
 import { t } from "./transcript-messages.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
-/** @typedef {api.TranscriptItem | api.InternalNote | channels.RouteChange} Entry */
+/** @typedef {api.TranscriptItem | api.InternalNote} Entry */
 /** What staff read instead of a message. `caption` introduces the message's own text. @typedef {{text: string, lang: string, caption: string}} Reading */
 /**
  * What the rows of one transcript share.
- * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, isCall: boolean, replies?: Map<Int64, tickets.ReplyDelivery>,
- *   readings?: Map<Int64, Reading>}} Context
+ * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, isCall: boolean}} Context
  */
 
 /** A longer text is folded, so that it does not push the rest of the conversation out of view. */
@@ -127,7 +126,7 @@ export function stateMark(state) {
  * @param {import("./attachments.js").Source & {
  *   name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, files?: api.Attachment[],
  *   foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string, reading?: Reading,
- *   isRetracted?: boolean, before?: Children, beside?: Children, children?: Children,
+ *   rowKey?: string, isRetracted?: boolean, before?: Children, beside?: Children, children?: Children,
  * }} props
  */
 export function MessageRow(props) {
@@ -146,7 +145,7 @@ export function MessageRow(props) {
     (props.isRetracted || state === "canceled") && "retracted",
   ];
   const isStacked = files.length > 0 || quote || failure || reading || before || children;
-  return html`<div class="msg ${classes.filter(Boolean).join(" ")}">
+  return html`<div class="msg ${classes.filter(Boolean).join(" ")}" data-row=${props.rowKey}>
     ${isAutomatic ? html`<span class="avatar s violet">${icon(kind === "KIND_BOT" ? "bot" : "zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
     <div class="bubble ${isStacked ? "stacked" : ""}">
       ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
@@ -165,19 +164,22 @@ export function MessageRow(props) {
 
 /**
  * @param {import("./attachments.js").Source &
- *   {name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, files?: api.Attachment[]}} props
+ *   {name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, files?: api.Attachment[],
+ *   rowKey?: string, beside?: Children, children?: Children}} props
  */
-export function NoteRow({ name, text, lang, kind, wallMs, ...stored }) {
-  return html`<div class="msg out note">
+export function NoteRow({ name, text, lang, kind, wallMs, rowKey, beside, children, ...stored }) {
+  return html`<div class="msg out note" data-row=${rowKey}>
     <${Avatar} name=${name} size="s" />
     <div class="bubble">
       <p class="caption row tight toned warn">
         ${icon("lock", "xs")}<b>${t(kind === "KIND_SUPERVISOR" ? "whisper" : "note")}</b>
         <span class="clip grow"> · ${plain(name)} · ${t("hidden")} </span>${wallMs ? timestamp(wallMs) : t("sending")}
       </p>
-      <${FoldedText} text=${text} lang=${lang} isNote />
+      ${text && html`<${FoldedText} text=${text} lang=${lang} isNote />`}
       ${fileList(stored)}
+      ${children}
     </div>
+    ${beside}
   </div>`;
 }
 
@@ -188,7 +190,8 @@ export function EventRow({ change: { kind, by, text: given }, wallMs, isCall }) 
   const text = isCall && given === "by a supervisor" ? "" : given;
   const reason = REASONS.get(text);
   const details = [
-    kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "",
+    kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" && by.name !== "system" ? nameOf(by) : "",
+    kind === "KIND_CLOSED" && by?.kind === "KIND_SYSTEM" && !isCall ? t("inactive") : "",
     reason ? t(reason) : kind === "KIND_TRANSFERRED" ? queueName(text) : text,
   ].filter(Boolean);
   return html`<p class="event">
@@ -208,24 +211,18 @@ export function RouteRow({ text, isFailover, wallMs }) {
  * Rows take only values that keep their identity, so a row whose properties are unchanged is not rendered again.
  * @param {Entry} entry @param {Context} context
  */
-export function row(entry, { conversationId, lang, foldsQuotes, isCall, replies, readings }) {
+export function row(entry, { conversationId, lang, foldsQuotes, isCall }) {
   const shared = { lang, wallMs: entry.wallMs };
-  if ("cause" in entry) {
-    return html`<${RouteRow} key="r${entry.wallMs} ${entry.to?.account}" text=${routeChangeText(entry)} wallMs=${entry.wallMs}
-      isFailover=${entry.cause === "ROUTE_CHANGE_CAUSE_FAILOVER"} />`;
-  }
   if (!("sequence" in entry)) {
     return html`<${NoteRow} key="n${entry.number}" name=${nameOf(entry.author)} kind=${entry.author?.kind} text=${entry.text} ...${shared} />`;
   }
   const { message, change, sequence } = entry;
   if (change?.kind === "KIND_NOTICE") {
-    return html`<${MessageRow} key=${sequence} name="" kind="KIND_SYSTEM" text=${change.text} ...${statusOf(replies?.get(sequence))}
-      ...${shared} />`;
+    return html`<${MessageRow} key=${sequence} name="" kind="KIND_SYSTEM" text=${change.text} ...${shared} />`;
   }
   if (!message)
     return change && html`<${EventRow} key=${sequence} change=${change} wallMs=${entry.wallMs} isCall=${isCall} />`;
   const { author, text, requestId, attachments } = message;
-  const details = author?.kind === "KIND_CUSTOMER" ? { foldsQuotes } : statusOf(replies?.get(sequence));
   return html`<${MessageRow} key="${author?.kind} ${requestId || sequence}" name=${nameOf(author)} kind=${author?.kind} text=${text}
-    conversationId=${conversationId} files=${attachments} reading=${readings?.get(sequence)} ...${details} ...${shared} />`;
+    conversationId=${conversationId} files=${attachments} foldsQuotes=${foldsQuotes && author?.kind === "KIND_CUSTOMER"} ...${shared} />`;
 }

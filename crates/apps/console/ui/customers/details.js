@@ -1,8 +1,8 @@
 // A profile's details as a list of facts.
 
-import { fact, localTime } from "../conversations/facts.js";
-import { t as conversations } from "../conversations/messages.js";
-import { languageName } from "../conversations/summary.js";
+import { fact, localTime } from "../inbox/conversation/facts.js";
+import { t as conversations } from "../inbox/conversation/messages.js";
+import { languageName } from "../inbox/conversation/summary.js";
 import { dateTime } from "../lib/format.js";
 import { useTick } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";

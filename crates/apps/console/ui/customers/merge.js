@@ -7,7 +7,7 @@ import { icon } from "../components/icon.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
-import { Section } from "../conversations/section.js";
+import { Section } from "../inbox/conversation/section.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
@@ -20,8 +20,8 @@ import { Labels, profileName, profilePath } from "./summary.js";
 /** @typedef {import("./identity-dialogs.js").Props} Props */
 /** @typedef {[kept: customers.Customer, merged: customers.Customer]} Pair */
 
-/** @param {{exceptId: string, onPick: (other: customers.Customer) => void}} props */
-function Picker({ exceptId, onPick }) {
+/** @param {{exceptId?: string, onPick: (other: customers.Customer) => void}} props */
+export function Picker({ exceptId, onPick }) {
   const [text, setText] = useState("");
   return html`<${SearchField} value=${text} onChange=${setText} />
     <div class="candidates">${whenLoaded(useSearch(text), ({ customers, missingCells }) => {

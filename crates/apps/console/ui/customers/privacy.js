@@ -6,7 +6,7 @@ import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { allPages } from "../components/list.js";
 import { toast } from "../components/toast.js";
-import { readOn } from "../conversations/reader.js";
+import { readOn } from "../inbox/conversation/reader.js";
 import { saveFile } from "../lib/attachments.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";

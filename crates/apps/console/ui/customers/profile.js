@@ -1,14 +1,12 @@
 // One customer's profile: details, identities, CRM records and history.
 
 import { hasRole, me } from "../app/session.js";
-import { ExportButton } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
-import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
-import { conversationSheet } from "../conversations/export.js";
-import { Section, sectionBody } from "../conversations/section.js";
-import { hasEnded } from "../conversations/summary.js";
+import { Section } from "../inbox/conversation/section.js";
+import { hasEnded } from "../inbox/conversation/summary.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
@@ -16,11 +14,10 @@ import { CustomerTickets } from "../inbox/ticket/customer.js";
 import { askForNumber, canDial } from "../inbox/voice/actions.js";
 import { numberOf } from "../inbox/voice/dialogs.js";
 import { t as phone } from "../inbox/voice/messages.js";
-import { LIMITS } from "../lib/server.js";
 import { CrmRecords } from "./crm.js";
 import { DetailFacts } from "./details.js";
 import { EditDialog } from "./edit.js";
-import { HistoryList, useHistory } from "./history.js";
+import { ContactList, useHistory } from "./history.js";
 import { Identities, StartDialog, preferredIdentity } from "./identities.js";
 import { MergeDialog, MergedProfiles } from "./merge.js";
 import { t } from "./messages.js";
@@ -28,10 +25,6 @@ import { EraseDialog, ExportDialog } from "./privacy.js";
 import { Labels, profileName } from "./summary.js";
 
 /** @typedef {{customer: customers.Customer, onChange: () => void}} Props */
-
-const HISTORY_STEP = 15;
-/** The most conversations that `ListCustomerConversations` lists. */
-const HISTORY_MAX = LIMITS["customers.HISTORY_MAX"];
 
 /** @param {Props} props */
 function Header({ customer, onChange }) {
@@ -64,41 +57,12 @@ function Header({ customer, onChange }) {
   </div>`;
 }
 
-/** @param {{customer: customers.Customer, history: ReturnType<typeof useHistory>}} props */
-function History({ customer, history }) {
-  const [limit, setLimit] = useState(HISTORY_STEP);
-  const refresh = html`<button type="button" class="btn small square ghost" aria-label=${t("refresh")} onClick=${history.reload}>
-    ${icon("refresh-cw", "s")}
-  </button>`;
-  const { conversations: rows = [], missingCells } = history.data ?? {};
-  const loadSheet = () => ({ ...conversationSheet({ rows, missingCells }), isTruncated: rows.length >= HISTORY_MAX });
-  const tools = html`${rows.length > 0 && html`<${ExportButton} name=${t("history")} load=${loadSheet} />`}${refresh}`;
-  return html`<${Section} title=${t("history")} aside=${tools}>${sectionBody(
-    history,
-    ({ conversations, missingCells }) => {
-      const current = conversations.find(
-        (conversation) => !hasEnded(conversation) && conversation.agent && conversation.agent === me().agent,
-      );
-      return html`<${PartialBanner} cells=${missingCells} />
-        ${
-          conversations.length > 0
-            ? html`<${HistoryList} rows=${conversations.slice(0, limit)} customer=${customer} current=${current} />`
-            : missingCells.length === 0 &&
-              html`<${Empty} icon="messages-square" tone="neutral" title=${t("noHistory")} />`
-        }
-        ${
-          conversations.length > limit &&
-          html`<button type="button" class="btn small" onClick=${() => setLimit(limit + HISTORY_STEP)}>
-            ${t("showMore")}
-          </button>`
-        }`;
-    },
-  )}<//>`;
-}
-
 /** @param {Props} props */
 function Cards({ customer, onChange }) {
   const history = useHistory(customer);
+  const current = history.data?.conversations.find(
+    (conversation) => !hasEnded(conversation) && conversation.agent && conversation.agent === me().agent,
+  );
   return html`<div class="cards">
     <div>
       <${Section} title=${t("details")}><${DetailFacts} customer=${customer} /><//>
@@ -107,7 +71,7 @@ function Cards({ customer, onChange }) {
     </div>
     <div>
       <${CustomerTickets} profile=${customer} />
-      <${History} customer=${customer} history=${history} />
+      ${history.data?.others.length !== 0 && html`<${ContactList} customer=${customer} current=${current} history=${history} />`}
       <${CrmRecords} customer=${customer} limit=${5} />
     </div>
   </div>`;

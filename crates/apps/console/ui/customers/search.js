@@ -55,16 +55,17 @@ export async function loadSheet(text) {
   return toSheet(columns, { rows, missingCells });
 }
 
-/** @param {string} text */
-export function useSearch(text) {
+/** An empty text lists all profiles, unless the search `isOff`. @param {string} text */
+export function useSearch(text, isOff = false) {
   const [query, wanted] = [text.trim(), useRef({ query: "", count: ROWS_STEP })];
   if (wanted.current.query !== query) wanted.current = { query, count: ROWS_STEP };
   const result = useQuery(
     async (signal) => {
+      if (isOff) return undefined;
       if (query) await sleep(TYPING_MS, signal);
       return search(query, wanted.current.count, signal);
     },
-    [query],
+    [query, isOff],
   );
   function showMore() {
     wanted.current.count = (result.data?.customers.length ?? 0) + ROWS_STEP;

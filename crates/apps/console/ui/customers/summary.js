@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { plain } from "../components/text.js";
-import { fact } from "../conversations/facts.js";
-import { t as conversations } from "../conversations/messages.js";
+import { fact } from "../inbox/conversation/facts.js";
+import { t as conversations } from "../inbox/conversation/messages.js";
 import { accounts } from "../inbox/channels.js";
 import { callerName } from "../inbox/voice/labels.js";
 import { accountName } from "../lib/names.js";

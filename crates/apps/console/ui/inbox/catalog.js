@@ -1,4 +1,4 @@
-// The lists from which the agent chooses: not-ready reasons, dispositions, canned replies, macros and their signature.
+// The lists from which the agent chooses: not-ready reasons, dispositions, canned replies, macros and signatures.
 
 import { connection } from "../lib/connection.js";
 import { stripBidiControls } from "../lib/i18n.js";
@@ -14,8 +14,8 @@ const DEFAULT_CODES = [...LISTS["desk.DEFAULT_NOT_READY_REASONS"], ...LISTS["des
 export const settings = signal(/** @type {desk.DeskSettings | undefined} */ (undefined));
 export const cannedReplies = signal(/** @type {desk.CannedReply[]} */ ([]));
 export const macros = signal(/** @type {tickets.Macro[]} */ ([]));
-/** The text with which the user's mails end, once it is loaded. */
-export const signature = signal(/** @type {string | undefined} */ (undefined));
+/** The user's own signature and those of the mailboxes, once they are loaded. */
+export const signatures = signal(/** @type {tickets.GetSignatureResponse | undefined} */ (undefined));
 
 /**
  * Loads the lists and the tickets' settings again. A failure keeps the old ones. A part that the first call lacks is read
@@ -30,7 +30,7 @@ export async function refreshLists() {
     read("DeskService/GetDeskSettings", parts?.desk).then((response) => (settings.value = response.settings)),
     read("DeskService/ListCannedReplies", parts?.cannedReplies).then(({ replies }) => (cannedReplies.value = replies)),
     read("RuleService/ListMacros", parts?.macros).then((response) => (macros.value = response.macros)),
-    read("TicketService/GetSignature", parts?.signature).then(({ text }) => (signature.value = text)),
+    read("TicketService/GetSignature", parts?.signature).then((response) => (signatures.value = response)),
     read("TicketService/GetTicketSettings", parts?.tickets).then((response) => (catalog.value = response)),
   ]);
 }

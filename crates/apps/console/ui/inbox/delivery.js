@@ -7,6 +7,7 @@ import { dateTime, duration, number } from "../lib/format.js";
 import { useChange, useTick } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
+import { shownStage } from "./agent/work.js";
 import { t } from "./channel-messages.js";
 import { accounts, channelName, isOut } from "./channels.js";
 import { useRead } from "./reads.js";
@@ -114,18 +115,29 @@ export function ChannelWarning({ query: { data: delivery, error }, entries, reme
   </div>`;
 }
 
+/** Returns true if a visitor is known to have left. Any other may be reading along. @param {import("./ticket/page.js").Item} item */
+function hasLeft({ ticket, work }) {
+  if (work) return Number(work.summary.customerLeftWallMs) > 0;
+  return ticket?.source === "TICKET_SOURCE_OFFLINE_MESSAGE" && ticket.conversationIds.length === 1;
+}
+
 /**
- * Says that a visitor is not in the chat, and whether a reply can still reach them.
- * @param {{ticket?: tickets.Ticket}} props
+ * Says that a visitor is not in a live chat, and whether a reply can still reach them.
+ * @param {{item: import("./ticket/page.js").Item}} props
  */
-export function VisitorLeft({ ticket }) {
+export function VisitorAway({ item }) {
+  const { ticket, work } = item;
   const { reach = "REACH_UNSPECIFIED", replyEmail: address = "" } = ticket ?? {};
+  // The wrap-up says how the chat has ended, and takes no reply.
+  if (work && shownStage(work) === "wrapUp") return null;
   const isChat = !ticket || ticket.channel === "TICKET_CHANNEL_CHAT";
+  const mayBeThere = isChat && !hasLeft(item);
   const isReachable = reach === "REACH_EMAIL" || reach === "REACH_CHANNEL";
-  const consequence = reach !== "REACH_UNSPECIFIED" && reach !== "REACH_CHANNEL" && t(reach, { address });
+  const key = mayBeThere && reach === "REACH_WIDGET_ONLY" ? "onlyInChat" : reach;
+  const consequence = key !== "REACH_UNSPECIFIED" && key !== "REACH_CHANNEL" && t(key, { address });
   if (!isChat && !consequence) return null;
   return html`<div class="banner channel-warning ${isReachable ? "neutral" : "warn"}" role="status">
-    ${icon(isReachable ? "mail" : "log-out")}
-    <p class="grow wrap">${isChat && html`<strong>${t("visitorLeft")}</strong> `}${consequence}</p>
+    ${icon(isReachable ? "mail" : mayBeThere ? "info" : "log-out")}
+    <p class="grow wrap">${isChat && html`<strong>${t(mayBeThere ? "notLive" : "visitorLeft")}</strong> `}${consequence}</p>
   </div>`;
 }

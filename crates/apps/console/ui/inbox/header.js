@@ -1,9 +1,7 @@
 // The bar above the timeline: what is open, who else is there, and the actions on it.
 
 import { viewers } from "../app/changes.js";
-import { me } from "../app/session.js";
-import { Dialog } from "../components/dialog.js";
-import { showDialog } from "../components/form-dialogs.js";
+import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { plain } from "../components/text.js";
@@ -12,24 +10,30 @@ import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
-import { idsOf, queueName, siteName } from "../lib/names.js";
+import { ariaKeys, keyNames } from "../lib/keys.js";
+import { agentName, idsOf, queueName, siteName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { resolve, toggleHold } from "./agent/actions.js";
 import { ConsultDialog } from "./agent/consult.js";
 import { TransferDialog } from "./agent/transfer.js";
-import { customerName, excerpt, isOpen, shownStage, stageOf } from "./agent/work.js";
+import { customerName, isOpen, shownStage, stageOf } from "./agent/work.js";
+import { supervisorActions } from "./conversation/actions.js";
+import { StateBadge, hasEnded, isActiveCall } from "./conversation/summary.js";
 import { t } from "./messages.js";
 import { isOpenItem, openNext } from "./paths.js";
+import { usePrinting } from "./print/index.js";
 import { procedureAction } from "./procedures.js";
-import { useActions, useShortcuts } from "./shortcuts.js";
+import { useActions } from "./shortcuts.js";
 import { pick, setStatus, snooze } from "./ticket/actions.js";
 import { changeInBackground, changeTicket } from "./ticket/data.js";
 import { askForAssignee, askForCustomer, askForMerge } from "./ticket/dialogs.js";
-import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge } from "./ticket/labels.js";
+import { followAction } from "./ticket/followers.js";
+import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge, urgentMarks } from "./ticket/labels.js";
 import { t as tickets } from "./ticket/messages.js";
 import { reportProblem } from "./ticket/related.js";
 import { askForSpam, restoreFromSpam } from "./ticket/spam.js";
 import { askForNumber, calleeOf, canDial } from "./voice/actions.js";
+import { MonitorButtons } from "./voice/cards.js";
 import { t as phone } from "./voice/messages.js";
 import { isPhoneItem, isPhoneLine } from "./voice/softphone.js";
 import { callIn } from "./voice/store.js";
@@ -47,17 +51,19 @@ function Viewers() {
   </span>`;
 }
 
-/** @param {{item: Item, channel: string, isChat: boolean}} props */
-export function Title({ item: { ticket, work }, channel, isChat }) {
+/** @param {{item: Item, channel: string, isChat: boolean, hasDetails: boolean}} props */
+export function Title({ item: { ticket, work, watched }, channel, isChat, hasDetails }) {
   useTick();
-  const summary = work?.summary;
+  const followed = watched?.isFollowed ? watched.conversation : undefined;
+  const summary = work?.summary ?? followed;
   const name = summary ? customerName(summary) : ticket && customerOf(ticket);
   const title = (isChat && name) || ticket?.subject || name || "";
   const stage = work && shownStage(work);
-  const isLive = summary && isChat && isOpen(work);
+  const isLive = summary && isChat && (isOpen(work) || (!!followed && !hasEnded(followed)));
   const facts = [
     ticket?.ticketId,
     channel,
+    followed && agentName(followed.agent),
     queueName(summary?.queue ?? ticket?.queue),
     isLive && idsOf("site").length > 1 && siteName(summary.site),
     isLive && t("openFor", { time: duration(connection.now() - Number(summary.openedWallMs)) }),
@@ -66,24 +72,11 @@ export function Title({ item: { ticket, work }, channel, isChat }) {
     <div class="row">
       <h2 class="clip" title=${title}>${plain(title)}</h2>
       ${stage && stage !== "active" && html`<span class="badge">${t(stage)}</span>`}
-      ${ticket && !isWorkable(ticket) && stateBadge(ticket.status)}${ticket && marks(ticket)}
+      ${followed && html`<${StateBadge} conversation=${followed} />`}
+      ${ticket && !isWorkable(ticket) && stateBadge(ticket.status)}${ticket && marks(ticket)}${ticket && !hasDetails && urgentMarks(ticket)}
     </div>
     <p class="row tight muted sm"><span class="clip">${facts.filter(Boolean).join(" · ")}</span><${Viewers} /></p>
   </div>`;
-}
-
-/**
- * Confirms the shortcut, because one stray key must not end a chat. The dialog closes at once, because the wrap-up form
- * could not take the focus behind it.
- * @param {string} name @param {() => void} onConfirm
- */
-function confirmResolve(name, onConfirm) {
-  showDialog(
-    (onClose) => html`<${Dialog} title=${t("resolveTitle")} submitLabel=${t("resolve")}
-      onSubmit=${async () => void onConfirm()} onClose=${onClose}>
-      <p class="soft wrap">${t("resolveText", { name: excerpt(name) })}</p>
-    <//>`,
-  );
 }
 
 /**
@@ -98,12 +91,18 @@ function conversationActions(work, isChat, run, open) {
     (isHeld || !isPhoneLine(work.summary.account)) && {
       label: t(isHeld ? "resume" : "hold"),
       icon: isHeld ? "play" : "pause",
-      key: "h",
+      key: "hold",
       isButton: isChat || isHeld,
       onSelect: run(() => toggleHold(work)),
     },
-    { label: t("transfer"), icon: "arrow-right-left", key: "t", isButton: isChat, onSelect: () => open("transfer") },
-    { label: t("consult"), icon: "users", key: "c", onSelect: () => open("consult") },
+    {
+      label: t("transfer"),
+      icon: "arrow-right-left",
+      key: "transfer",
+      isButton: isChat,
+      onSelect: () => open("transfer"),
+    },
+    { label: t("consult"), icon: "users", key: "consult", onSelect: () => open("consult") },
     { label: t("resolveWithWrapUp"), icon: "pencil", onSelect: run(() => resolve(work, true)) },
   ];
 }
@@ -116,10 +115,11 @@ function ticketActions(item, ticket, isInChat, run) {
   const snoozeTicket = () => snooze(item, ticket);
   const assignToMe = () => changeInBackground(ticket, { assignee: me().name });
   const markAsSpam = () => askForSpam([ticket], () => isOpenItem(item.id) && openNext());
-  const notSpam = run(() => restoreFromSpam([ticket.ticketId]));
+  // The block that was lifted is not known any more, so the undo asks for it.
+  const notSpam = run(() => restoreFromSpam([ticket.ticketId], async () => markAsSpam()));
   return [
     ticket.spam && { label: tickets("notSpam"), icon: "undo-2", isButton: true, onSelect: notSpam },
-    mayPick && { label: t("pick"), icon: "hand", key: "p", isButton: true, onSelect: run(() => pick(ticket)) },
+    mayPick && { label: t("pick"), icon: "hand", key: "pick", isButton: true, onSelect: run(() => pick(ticket)) },
     problem &&
       isActive(ticket) && {
         label: tickets("reportProblem"),
@@ -131,14 +131,14 @@ function ticketActions(item, ticket, isInChat, run) {
       !ticket.spam && {
         label: t("reopen"),
         icon: "rotate-ccw",
-        key: "o",
+        key: "reopen",
         isButton: true,
         onSelect: change("TICKET_STATUS_OPEN"),
       },
     isActive(ticket) && {
       label: t("snooze"),
       icon: "alarm-clock",
-      key: "s",
+      key: "snooze",
       isButton: !isInChat,
       onSelect: snoozeTicket,
     },
@@ -146,12 +146,14 @@ function ticketActions(item, ticket, isInChat, run) {
       status !== "TICKET_STATUS_PENDING" && {
         label: t("waitForCustomer"),
         icon: "hourglass",
-        key: "w",
+        key: "wait",
         onSelect: change("TICKET_STATUS_PENDING"),
       },
-    { label: t("assign"), icon: "user-plus", key: "a", onSelect: () => askForAssignee(ticket) },
+    { label: t("assign"), icon: "user-plus", key: "assign", onSelect: () => askForAssignee(ticket) },
     !mayPick && assignee !== me().name && { label: tickets("assignToMe"), icon: "user-check", onSelect: assignToMe },
-    !problem && !ticket.parentId && { label: t("merge"), icon: "merge", key: "m", onSelect: () => askForMerge(ticket) },
+    followAction(ticket),
+    !problem &&
+      !ticket.parentId && { label: t("merge"), icon: "merge", key: "merge", onSelect: () => askForMerge(ticket) },
     isActive(ticket) &&
       !ticket.internal &&
       !ticket.live && { label: tickets("changeCustomer"), icon: "users", onSelect: () => askForCustomer(ticket) },
@@ -180,8 +182,8 @@ function phoneActions(item, run) {
   ];
 }
 
-/** @param {{item: Item, isChat: boolean, channelItems: Action[], onConsulted: () => void}} props */
-export function Actions({ item, isChat, channelItems, onConsulted }) {
+/** @param {{item: Item, isChat: boolean, extraItems: (Action | false)[], onConsulted: () => void}} props */
+export function Actions({ item, isChat, extraItems, onConsulted }) {
   const { ticket } = item;
   const work = isOpen(item.work) ? item.work : undefined;
   const [dialog, setDialog] = useState("");
@@ -190,26 +192,30 @@ export function Actions({ item, isChat, channelItems, onConsulted }) {
   const run = (step) => () => action.run(() => step().catch(toastError));
   const mayResolve = !callIn(work?.id) && (!!work || (!!ticket && isActive(ticket)));
   const resolveNow = run(() => setStatus(item, "TICKET_STATUS_RESOLVED"));
-  const chatName = work ? isChat && customerName(work.summary) : ticket?.live && customerOf(ticket);
-  useShortcuts({ e: mayResolve && (chatName ? () => confirmResolve(chatName, resolveNow) : resolveNow) });
   /** @type {(Action | false)[]} */
   const offered = [
+    ...supervisorActions(item),
     ...(ticket && !isMerged(ticket) ? ticketActions(item, ticket, !!work && isChat, run) : []),
     ...(work ? conversationActions(work, isChat, run, setDialog) : []),
     ...phoneActions(item, run),
-    ...channelItems,
+    ...extraItems,
     procedureAction(item),
-    mayResolve && { label: t("resolve"), icon: "circle-check", isButton: true, onSelect: resolveNow },
+    usePrinting(item),
+    mayResolve && { label: t("resolve"), icon: "circle-check", key: "resolve", isButton: true, onSelect: resolveNow },
   ];
   const actions = /** @type {Action[]} */ (useActions(offered));
   const more = actions.filter(({ isButton }) => !isButton);
   /** @param {Action} shown */
   const button = ({ label, icon: name, key, onSelect }) => html`<button key=${key ?? label} type="button"
-    class="btn ${key === "p" ? "primary" : key ? "ghost" : ""}" title=${label} aria-busy=${action.busy} onClick=${onSelect}>
+    class="btn ${key === "pick" ? "primary" : key && key !== "resolve" ? "ghost" : ""}" title=${key ? `${label} (${keyNames(key)})` : label}
+    aria-keyshortcuts=${key && ariaKeys(key)} aria-busy=${action.busy} onClick=${onSelect}>
     ${name && icon(name)}<span class="label">${label}</span>
   </button>`;
+  const call =
+    hasRole("ROLE_SUPERVISOR") && item.watched && isActiveCall(item.watched.conversation) && item.watched.conversation;
   const shared = work && { work, onConsulted, onClose: () => setDialog("") };
-  return html`${actions.filter(({ isButton }) => isButton).map(button)}
+  return html`${call && html`<${MonitorButtons} conversation=${call} />`}
+    ${actions.filter(({ isButton }) => isButton).map(button)}
     ${more.length > 0 && html`<${Menu} class="btn square ghost" label=${t("more")} items=${more}>${icon("ellipsis")}<//>`}
     ${shared && dialog === "transfer" && html`<${TransferDialog} ...${shared} />`}
     ${shared && dialog === "consult" && html`<${ConsultDialog} ...${shared} />`}`;

@@ -1,10 +1,11 @@
 // The inbox for chats, mail, messengers and tickets: `/inbox`, `/inbox/VIEW` and `/inbox/VIEW/ID`.
 
-import { onTicketUpdates, onTopic } from "../app/changes.js";
+import { onTicketUpdates, onTopic, views } from "../app/changes.js";
 import { beforeSignOut, hasRole, me } from "../app/session.js";
 import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { Empty, Loading } from "../components/states.js";
 import { toastError } from "../components/toast.js";
+import { keyNames } from "../lib/keys.js";
 import { computed, html, useEffect, useLayoutEffect } from "../lib/preact.js";
 import { SuspendedPanes } from "../suspended/index.js";
 import { setStatus, startTidying } from "./agent/actions.js";
@@ -16,12 +17,14 @@ import { refreshLists } from "./catalog.js";
 import { refreshAccounts } from "./channels.js";
 import { NewMail } from "./composer/new-mail.js";
 import { startOutbox } from "./composer/outbox.js";
+import { startDraftSync } from "./composer/sync.js";
 import { invitationCount, loadInvitations } from "./invitations.js";
 import { TicketList } from "./list/index.js";
+import { LiveList } from "./list/live.js";
 import { Notifications } from "./list/notifications.js";
 import { Views } from "./list/views.js";
 import { t } from "./messages.js";
-import { PaneButton, currentPane } from "./panes.js";
+import { PaneButton, areViewsCollapsed, currentPane } from "./panes.js";
 import { NEW_MAIL, currentView, openId } from "./paths.js";
 import { startRecent } from "./recent.js";
 import { linkTicket, startSaved } from "./saved.js";
@@ -29,12 +32,22 @@ import { Thread } from "./thread.js";
 import { changesSettled, refreshNotifications, unreadCount as unreadNotifications } from "./ticket/data.js";
 import { hasUnsaved } from "./ticket/unsaved.js";
 import { startSoftphone } from "./voice/index.js";
+import { phoneOfferKind } from "./voice/labels.js";
 
 export { Softphone, accountItems, confirmSignOut } from "./voice/index.js";
+
+/** The live chats that the user could take, apart from those that they are being offered. */
+export const waitingChats = computed(() => {
+  const count = (me().agent && views.value.find(({ viewId }) => viewId === "chats")?.count) || 0;
+  const isChat = (/** @type {api.Offer} */ { conversation }) =>
+    !conversation?.asynchronous && !phoneOfferKind(conversation);
+  return Math.max(0, count - offers.value.filter(isChat).length);
+});
 
 export const badge = computed(
   () =>
     offers.value.length +
+    waitingChats.value +
     conversations.value.filter(unreadCount).length +
     invitationCount.value +
     unreadNotifications.value,
@@ -43,6 +56,7 @@ export const badge = computed(
 /** Starts the work that continues on other screens. A supervisor's agent logs in only when it is needed. */
 export function start() {
   startSaved();
+  startDraftSync();
   startOutbox();
   startTidying();
   startSoftphone();
@@ -71,7 +85,7 @@ function Placeholder() {
     return html`<${Empty} icon="log-out" tone="neutral" title=${t("offline")} text=${t("offlineText")} />`;
   if (!missingCells.value || !agent.value) return html`<${Loading} />`;
   if (conversations.value.length > 0 || currentView() !== "mine")
-    return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText")} />`;
+    return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText", { keys: keyNames("next") })} />`;
   if (agent.value.status?.ready)
     return html`<${Empty} icon="inbox" tone="ok" title=${t("waiting")} text=${t("waitingText")} />`;
   const goReady = () => setStatus({ ready: true, reason: "" }).catch(toastError);
@@ -95,8 +109,10 @@ export function Screen() {
   const list =
     viewId === "notifications"
       ? html`<${Notifications}>${urgent}<//>`
-      : html`<${TicketList} key=${viewId} viewId=${viewId}>${urgent}<//>`;
-  return html`<main class="inbox" data-pane=${currentPane()}>
+      : viewId === "live" && hasRole("ROLE_SUPERVISOR")
+        ? html`<${LiveList}>${urgent}<//>`
+        : html`<${TicketList} key=${viewId} viewId=${viewId}>${urgent}<//>`;
+  return html`<main class="inbox ${areViewsCollapsed() ? "is-compact" : ""}" data-pane=${currentPane()}>
     <${PaneButton} />
     <${Views} viewId=${viewId} />
     ${

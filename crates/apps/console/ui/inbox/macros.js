@@ -18,49 +18,70 @@ import { actionName, actionTexts } from "../settings/rules/words.js";
 import { excerpt } from "./agent/work.js";
 import { macros } from "./catalog.js";
 import { isColleaguesReply } from "./composer/crossing.js";
+import { firstName } from "../lib/first-name.js";
+import { MESSAGE_PASTING } from "./composer/field.js";
 import { drained } from "./composer/outbox.js";
-import { envelopeOf, offerUndo } from "./composer/undo.js";
+import { envelopeOf, offerMailUndo } from "./composer/undo.js";
+import { t as inbox } from "./messages.js";
+import { askInDialog, mayPassUnseen } from "./seen.js";
 import { useActions } from "./shortcuts.js";
-import { leave, streamSequence } from "./ticket/actions.js";
+import { confirmStatus, leave, streamSequence } from "./ticket/actions.js";
 import { changesSettled, write } from "./ticket/data.js";
+import { hasNewStatus } from "./ticket/labels.js";
 
 /** @typedef {import("./ticket/page.js").Item} Item */
 /** @typedef {(requestId: string, reply: string | undefined) => Promise<unknown>} Apply */
 
-/** Shows what a macro does, and lets the user edit its reply. @param {tickets.Macro} macro @param {string} title @param {string} reply @param {Apply} apply */
-function review(macro, title, reply, apply) {
+/** @param {tickets.Macro} macro */
+const setsAside = ({ actions }) =>
+  !!actions?.snoozeMinutes || /_(PENDING|RESOLVED)$/.test(actions?.changes?.status ?? "");
+
+/** @param {tickets.Macro} macro */
+const setsStatus = (macro) => setsAside(macro) || macro.actions?.changes?.status === "TICKET_STATUS_OPEN";
+
+/** Shows what a macro does, and lets the user edit its reply. @param {tickets.Macro} macro @param {string} title @param {string} reply @param {Apply} apply @param {string} [description] */
+function review(macro, title, reply, apply, description) {
   const requestId = newId();
   const others = actionTexts(macro.actions, true).filter((text) => text !== actionName("reply"));
   showForm({
     title,
+    description,
     submitLabel: t(reply ? "sendAndApply" : "apply"),
     wide: !!reply,
     intro: html`<ul class="macro-actions">${others.map((text) => html`<li class="row">${icon("check", "s")}<span class="grow wrap">${plain(text)}</span></li>`)}</ul>`,
     initial: { reply },
     fields: reply
-      ? [field("reply", actionName("reply"), { kind: "textarea", attributes: { required: true, rows: 8 } })]
+      ? [
+          field("reply", actionName("reply"), {
+            kind: "textarea",
+            attributes: { required: true, rows: 8, ...MESSAGE_PASTING },
+          }),
+        ]
       : [],
     submit: (values) => apply(requestId, values.reply),
   });
 }
 
-/** Offers to undo the mail that a macro has just sent. @param {tickets.Ticket} before The ticket before the macro. */
-async function offerUndoOfMail({ ticketId, lastSequence }) {
+/** Offers to undo the mail that a macro has just sent. @param {tickets.Ticket} before The ticket before the macro. @param {boolean} hasStatus */
+async function offerUndoOfMail({ ticketId, lastSequence }, hasStatus) {
   // The macro can have moved the ticket out of the user's sight.
   const page = await connection.call("TicketService/GetTicket", { ticketId }).catch(() => undefined);
   const entry = page?.entries.findLast(
     ({ sequence, actor, mail }) => sequence > lastSequence && actor === me().name && mail,
   );
-  if (entry?.mail) offerUndo(ticketId, entry, { text: entry.text, files: [], envelope: envelopeOf(entry.mail) });
+  if (!entry?.mail) return;
+  offerMailUndo(ticketId, entry, { text: entry.text, files: [], envelope: envelopeOf(entry.mail) }, hasStatus);
 }
 
 /** A macro without a reply is applied at once. @param {tickets.Macro} macro @param {Item} item @param {tickets.Ticket} ticket */
-function applyToOpen(macro, item, ticket) {
+async function applyToOpen(macro, item, ticket) {
   const { ticketId, lastSequence: seenSequence } = ticket;
   const target = { ticketId, seenSequence, seenConversationSequence: streamSequence(item) };
-  const { changes, snoozeMinutes, reply = "" } = macro.actions ?? {};
+  const { reply = "" } = macro.actions ?? {};
+  if ((reply || setsAside(macro)) && !(await mayPassUnseen(item.id))) return;
   /** @param {string} requestId @param {string | undefined} edited */
   async function apply(requestId, edited) {
+    if (reply) askInDialog([item.id]);
     await Promise.all([drained(item.work?.id ?? ""), drained(ticketId), changesSettled()]);
     const request = { requestId, macroId: macro.macroId, tickets: [target], reply: edited };
     const { tickets: applied, failures } = await write("RuleService/ApplyMacro", request);
@@ -73,15 +94,32 @@ function applyToOpen(macro, item, ticket) {
         throw new ApiError({ message: `${common("errorAnswered")} “${excerpt(answer.text, 400)}”` });
       }
     }
+    if (edited && failures[0]?.reason === "CONFLICT") throw new ApiError({ message: inbox("recipientsChanged") });
     if (failures[0]) throw new ApiError(failures[0]);
-    if (edited) void offerUndoOfMail(ticket);
-    if (snoozeMinutes || /_(PENDING|RESOLVED)$/.test(changes?.status ?? "")) leave(item, applied[0]);
+    const [updated] = applied;
+    const isWithMail = !!edited && ticket.channel === "TICKET_CHANNEL_EMAIL";
+    if (isWithMail) void offerUndoOfMail(ticket, setsStatus(macro));
+    if (setsAside(macro)) leave(item, updated, isWithMail);
+    else if (updated && setsStatus(macro)) confirmStatus(ticket, updated, isWithMail);
     else toast(t("applied", { name: macro.name }));
   }
   if (!reply) return void apply(newId(), undefined).catch(toastError);
-  const values = { "customer.name": ticket.customerName, "agent.name": me().displayName, "ticket.id": ticketId };
+  const values = {
+    "customer.first_name": firstName(ticket.customerName),
+    "customer.name": ticket.customerName,
+    "agent.first_name": firstName(me().displayName),
+    "agent.name": me().displayName,
+    "ticket.id": ticketId,
+  };
   const actions = macro.actions && { ...macro.actions, note: fillReply(macro.actions.note, values) };
-  review({ ...macro, actions }, macro.name, fillReply(reply, values), apply);
+  const addresses = [...(item.page?.recipients?.to ?? []), ...(item.page?.recipients?.cc ?? [])].join(", ");
+  review(
+    { ...macro, actions },
+    macro.name,
+    fillReply(reply, values),
+    apply,
+    addresses && inbox("goesTo", { addresses }),
+  );
 }
 
 /** Returns the macros that a ticket meets the conditions of. @param {tickets.Ticket} ticket */
@@ -109,20 +147,28 @@ export function MacroMenu({ item, ticket }) {
   return html`<${Menu} class="btn small ghost" label=${t("macros")} items=${items}>${icon("wand-sparkles")}<span class="label">${t("macros")}</span><//>`;
 }
 
-/** The same for the selected tickets. @param {{chosen: tickets.Ticket[], onApplied: (outcome: tickets.BulkUpdateTicketsResponse) => void}} props */
+/** The same for the selected tickets. @param {{chosen: tickets.Ticket[], onApplied: (outcome: tickets.BulkUpdateTicketsResponse, movedIds: string[]) => void}} props */
 export function BulkMacroMenu({ chosen, onApplied }) {
   /** @param {tickets.Macro} macro */
   function ask(macro) {
     const title = t("applyToSelected", { name: macro.name, selected: chosen.length });
     const targets = chosen.map(({ ticketId, lastSequence }) => ({ ticketId, seenSequence: lastSequence }));
     review(macro, title, macro.actions?.reply ?? "", async (requestId, reply) => {
+      if (reply || setsAside(macro)) askInDialog(chosen.map(({ ticketId }) => ticketId));
       const outcome = await write("RuleService/ApplyMacro", {
         requestId,
         macroId: macro.macroId,
         tickets: targets,
         reply,
       });
-      onApplied({ updated: outcome.tickets.length, failures: outcome.failures });
+      /** @param {tickets.Ticket} after */
+      const isMoved = (after) =>
+        hasNewStatus(
+          chosen.find(({ ticketId }) => ticketId === after.ticketId),
+          after,
+        );
+      const movedIds = setsStatus(macro) ? outcome.tickets.filter(isMoved).map(({ ticketId }) => ticketId) : [];
+      onApplied({ updated: outcome.tickets.length, failures: outcome.failures }, movedIds);
     });
   }
   const items = macros.value.map((macro) => ({ label: macro.name, onSelect: () => ask(macro) }));

@@ -15,8 +15,8 @@ import { html, useRef } from "../lib/preact.js";
 import { accept } from "./agent/actions.js";
 import { t } from "./channel-messages.js";
 import { isMailbox, isOut, refreshAccounts } from "./channels.js";
-import { NEW_MAIL, minePath } from "./paths.js";
-import { setEnvelope } from "./saved.js";
+import { itemPath, NEW_MAIL, minePath } from "./paths.js";
+import { hasDraft, setEnvelope } from "./saved.js";
 import { requireSession } from "./agent/session.js";
 import { agent, findWork, offers, until } from "./agent/store.js";
 
@@ -28,8 +28,10 @@ const OFFER_WAIT_MS = 4_000;
 /** @param {Recipient} recipient @param {string} requestId */
 async function start(recipient, requestId) {
   if (isMailbox(recipient.account)) {
-    // A mail needs a subject, and no conversation.
-    setEnvelope(NEW_MAIL, { account: recipient.account, to: [recipient.address.toLowerCase()] });
+    // A mail needs a subject, and no conversation. An unsent one keeps its own recipients.
+    const envelope = { account: recipient.account, to: [recipient.address.toLowerCase()], isChosen: true };
+    if (hasDraft(NEW_MAIL, "reply")) toast(t("finishNewMailFirst"), "accent");
+    else setEnvelope(NEW_MAIL, envelope);
     return navigate(minePath(NEW_MAIL));
   }
   await requireSession();
@@ -44,7 +46,7 @@ async function start(recipient, requestId) {
   if (!existing) return toast(t("outboundWaits"), "accent");
   if (!hasRole("ROLE_SUPERVISOR")) throw new ApiError({ message: t("alreadyOpen") });
   toast(t("alreadyOpen"), "accent");
-  navigate(`/conversations/${id}`);
+  navigate(itemPath(id));
 }
 
 /** @param {channels.Channel} choice @param {string | undefined} preferred */

@@ -45,6 +45,11 @@ export class Responses {
     this.#byKey.value = byKey;
   }
 
+  /** Forgets every response, because it may show what was redacted since. */
+  clear() {
+    this.#byKey.value = new Map();
+  }
+
   /** Stores the parts that `GetThread` has returned. @param {Part[]} parts */
   keepFresh(parts) {
     const returned = parts.filter(({ response }) => response);

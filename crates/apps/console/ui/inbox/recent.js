@@ -1,7 +1,7 @@
 // Opens a thread with one call, and keeps the recent ones in memory, so that returning to one waits for nothing.
 //
 // Invariant: a kept thread is read again whenever it is opened. It is dropped when its ticket is erased or hidden from
-// the user, and when the stream of changes may have missed that.
+// the user, and when the stream of changes may have missed that. A redaction empties it.
 
 import { delayPresence, onReset, onTicketUpdates, started } from "../app/changes.js";
 import { beforeSignOut } from "../app/session.js";
@@ -34,6 +34,16 @@ function newThread() {
   };
 }
 
+/** @param {tickets.Ticket} changed */
+function forgetRedacted(changed) {
+  for (const [id, thread] of threads) {
+    const { ticketId = id, redactions = 0 } = thread.ticket ?? {};
+    if (ticketId !== changed.ticketId || redactions >= changed.redactions) continue;
+    thread.ticket = changed;
+    thread.responses.clear();
+  }
+}
+
 /** Makes a thread the most recent one, and follows the tickets of all that are kept. @param {string} id @param {Thread} thread */
 function remember(id, thread) {
   threads.delete(id);
@@ -44,6 +54,7 @@ function remember(id, thread) {
     const goneIds = updates.filter(({ ticket }) => !ticket).map(({ ticketId }) => ticketId);
     for (const [keptId, { ticket }] of threads)
       if (goneIds.includes(ticket?.ticketId ?? keptId)) threads.delete(keptId);
+    for (const { ticket } of updates) if (ticket) forgetRedacted(ticket);
   });
 }
 

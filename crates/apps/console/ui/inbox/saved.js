@@ -1,5 +1,6 @@
 // What the inbox remembers about each ticket and conversation, such as drafts. It survives a reload, and the user's
 // tabs share it. A conversation's drafts move to its ticket once that is known, so they outlast the conversation.
+// `composer/sync.js` copies the drafts to the cluster.
 //
 // Each field has its own storage key, so that a tab that marks messages as read cannot overwrite another tab's draft.
 
@@ -7,7 +8,7 @@ import { me } from "../app/session.js";
 import { newId } from "../lib/connection.js";
 import { batch, signal } from "../lib/preact.js";
 import { load, save, storedKeys } from "../lib/storage.js";
-import { textToHtml } from "./composer/mail.js";
+import { isSameAudience, textToHtml } from "./composer/mail.js";
 
 /**
  * The colleague who takes over after a consultation, and the queue that they were chosen from.
@@ -16,24 +17,50 @@ import { textToHtml } from "./composer/mail.js";
 
 /** An uploaded file. That of a new mail belongs to one `recipient`. @typedef {api.Attachment & {recipient?: string, uploadedMs?: number}} DraftFile */
 
+/**
+ * A draft as a whole. Only a reply has more than a text and files.
+ * @typedef {object} Content
+ * @property {string} text
+ * @property {DraftFile[]} [files]
+ * @property {string} [html]
+ * @property {(typeof DRAFTS)["envelope"]} [envelope]
+ * @property {(typeof DRAFTS)["route"]} [route]
+ * @property {(typeof DRAFTS)["replyStart"]} [start]
+ */
+
 const DRAFTS = {
   reply: "",
   /** The formatted form of a reply by mail. */
   html: "",
-  /** What the agent has chosen for a mail, instead of what the inbox proposes. */
-  envelope: /** @type {import("./composer/mail.js").Envelope | null} */ (null),
-  /** What was on the screen when the reply was begun. */
-  replyStart: /** @type {import("./composer/crossing.js").Position | null} */ (null),
   note: "",
   replyFiles: /** @type {DraftFile[] | null} */ (null),
   noteFiles: /** @type {DraftFile[] | null} */ (null),
-  /** The drafts' request IDs, so that two tabs that send the same draft create one message. */
+  /** The audience of a mail. */
+  envelope: /** @type {import("./composer/mail.js").Envelope | null} */ (null),
+  /** The channel for which the reply was begun. */
+  route: /** @type {{name: string} | null} */ (null),
+  /** What was on the screen when the reply was begun. */
+  replyStart: /** @type {(import("./timeline/unread.js").Position & {wallMs: number}) | null} */ (null),
+  /** The drafts' versions. They are also the request IDs, so that two tabs that send the same draft create one message. */
   replyId: "",
   noteId: "",
+  /** The draft that was changed last. */
+  mode: /** @type {Mode} */ ("reply"),
+};
+
+/** What else outlasts a conversation. */
+const OF_TICKET = {
+  /** The languages between which the conversation is translated, or "off" if the agent turned that off. */
+  translation: /** @type {import("../assist/options.js").Languages | "off" | null} */ (null),
+  /** The position up to which the user has seen every message. */
+  seen: /** @type {import("./timeline/unread.js").Position | null} */ (null),
+  replySynced: /** @type {import("./composer/versions.js").Synced | null} */ (null),
+  noteSynced: /** @type {import("./composer/versions.js").Synced | null} */ (null),
 };
 
 const DEFAULTS = {
   ...DRAFTS,
+  ...OF_TICKET,
   /** A conversation's ticket. */
   ticketId: "",
   /** True from the start of an ended conversation's wrap-up until the agent saves or dismisses the form. */
@@ -49,12 +76,12 @@ const DEFAULTS = {
   isTransferred: false,
   /** Whether the agent has set a status that ends the conversation. */
   isFinished: false,
-  /** The languages between which the conversation is translated, or "off" if the agent turned that off. */
-  translation: /** @type {import("../assist/options.js").Languages | "off" | null} */ (null),
+  /** The status with which the agent has ended the conversation, or empty. */
+  chosenStatus: "",
   /** What the list needs to show a conversation with unfinished work after the cluster has stopped sending it. */
   kept: /** @type {{summary: api.ConversationSummary, removal?: string} | null} */ (null),
 };
-/** How long a value outlives its last change, if its conversation ended while no tab was open. */
+/** How long the values of a ticket or a conversation outlive the last change of any. */
 const RETENTION_MS = 7 * 86_400_000;
 
 /** @typedef {keyof typeof DEFAULTS} Name */
@@ -62,6 +89,8 @@ const RETENTION_MS = 7 * 86_400_000;
 
 /** The values that this tab has used, by storage key. @type {Map<string, import("../lib/preact.js").Signal<unknown>>} */
 const cache = new Map();
+/** Called after this tab has changed a draft, with the ID under which it is stored. @type {Set<(id: string, mode: Mode) => void>} */
+export const draftListeners = new Set();
 
 const prefix = () => `desk.${me().name}/saved/`;
 const read = (/** @type {string} */ key) => load(key, { value: /** @type {unknown} */ (undefined), savedMs: 0 });
@@ -79,7 +108,7 @@ export function draftKey(id) {
 }
 
 /** Returns true for a value that outlasts a conversation. @param {Name} name */
-const belongsToTicket = (name) => name in DRAFTS || name === "translation";
+const belongsToTicket = (name) => name in DRAFTS || name in OF_TICKET;
 
 /** @param {string} id @param {Name} name @returns {string} */
 const keyOf = (id, name) => `${prefix()}${belongsToTicket(name) ? draftKey(id) : id}/${name}`;
@@ -99,19 +128,37 @@ export function setSaved(id, name, value) {
   slot(key).value = value;
 }
 
-/** Changes a draft, which gives it a new request ID. @param {string} id @param {Mode} mode @param {string} text */
+/** Returns the IDs that have a value. @param {Name} name */
+export function savedIds(name) {
+  const keys = storedKeys(prefix()).filter((key) => key.endsWith(`/${name}`));
+  return keys.map((key) => key.slice(prefix().length, -`/${name}`.length));
+}
+
+/** Gives a draft a new version after any change. @param {string} id @param {Mode} mode */
+function touch(id, mode) {
+  const isBegun = hasDraft(id, mode);
+  setSaved(id, `${mode}Id`, isBegun ? newId() : "");
+  if (isBegun) setSaved(id, "mode", mode);
+  else if (mode === "reply")
+    for (const name of /** @type {const} */ (["route", "replyStart"])) setSaved(id, name, null);
+  for (const listener of draftListeners) listener(draftKey(id), mode);
+}
+
+/** @param {string} id @param {Mode} mode @param {string} text */
 export function setDraft(id, mode, text, html = "") {
   batch(() => {
-    setSaved(id, `${mode}Id`, text || html ? newId() : "");
     setSaved(id, mode, text);
     if (mode === "reply") setSaved(id, "html", html);
+    touch(id, mode);
   });
 }
 
-/** Changes the recipients or the subject of a mail, which gives it a new request ID. @param {string} id @param {(typeof DRAFTS)["envelope"]} envelope */
+/** Changes the recipients or the subject of a mail. @param {string} id @param {(typeof DRAFTS)["envelope"]} envelope */
 export function setEnvelope(id, envelope) {
-  setSaved(id, "replyId", envelope ? newId() : "");
-  setSaved(id, "envelope", envelope);
+  batch(() => {
+    setSaved(id, "envelope", envelope);
+    touch(id, "reply");
+  });
 }
 
 /** @param {string} id @param {Mode} mode */
@@ -119,16 +166,48 @@ export function draftFiles(id, mode) {
   return saved(id, `${mode}Files`) ?? [];
 }
 
-/** Changes the files of a draft, which gives it a new request ID. @param {string} id @param {Mode} mode @param {DraftFile[]} files */
+/** @param {string} id @param {Mode} mode @param {DraftFile[]} files */
 export function setDraftFiles(id, mode, files) {
   const distinct = [...new Map(files.map((file) => [file.id, file])).values()];
-  setSaved(id, `${mode}Id`, distinct.length > 0 ? newId() : "");
-  setSaved(id, `${mode}Files`, distinct.length > 0 ? distinct : null);
+  batch(() => {
+    setSaved(id, `${mode}Files`, distinct.length > 0 ? distinct : null);
+    touch(id, mode);
+  });
+}
+
+/** @param {string} id @param {Mode} mode @returns {Content} */
+export function readDraft(id, mode) {
+  const common = { text: saved(id, mode), files: draftFiles(id, mode) };
+  if (mode === "note") return common;
+  const [envelope, route, start] = [saved(id, "envelope"), saved(id, "route"), saved(id, "replyStart")];
+  return { ...common, html: saved(id, "html"), envelope, route, start };
 }
 
 /**
- * Adds text and files before or after what a draft has.
- * @param {string} id @param {Mode} mode @param {{text: string, html?: string, files?: DraftFile[]}} addition @param {"before" | "after"} place
+ * Replaces a draft with a known version, or empties it. Other tabs learn of one value after another, and must never have
+ * the text without its audience.
+ * @param {string} id @param {Mode} mode @param {Content | undefined} content @param {string} version
+ */
+export function replaceDraft(id, mode, content, version) {
+  const { text = "", html = "", files = [], envelope = null, route = null, start = null } = content ?? {};
+  function setAudience() {
+    setSaved(id, "envelope", envelope);
+    setSaved(id, "route", route);
+    setSaved(id, "replyStart", start);
+  }
+  batch(() => {
+    if (mode === "reply" && content) setAudience();
+    if (mode === "reply") setSaved(id, "html", html);
+    setSaved(id, mode, text);
+    setSaved(id, `${mode}Files`, files.length > 0 ? files : null);
+    setSaved(id, `${mode}Id`, version);
+    if (mode === "reply" && !content) setAudience();
+  });
+}
+
+/**
+ * Adds text and files before or after what a draft has, for the same audience.
+ * @param {string} id @param {Mode} mode @param {Content} addition @param {"before" | "after"} place
  */
 export function addToDraft(id, mode, { text, html = "", files = [] }, place) {
   const draft = { text: saved(id, mode).trimEnd(), html: mode === "reply" ? saved(id, "html") : "" };
@@ -136,29 +215,59 @@ export function addToDraft(id, mode, { text, html = "", files = [] }, place) {
   const parts = both.filter((part) => part.text || part.html);
   const formatted = html || draft.html ? parts.map((part) => part.html || textToHtml(part.text)) : [];
   batch(() => {
-    setDraft(id, mode, parts.map((part) => part.text).join("\n"), formatted.join(""));
     if (files.length > 0) setDraftFiles(id, mode, [...files, ...draftFiles(id, mode)]);
+    setDraft(id, mode, parts.map((part) => part.text).join("\n"), formatted.join(""));
+  });
+}
+
+/**
+ * Adds a text that has an audience of its own, such as a message that was refused or undone. If the draft is for other
+ * people, the result has no recipients, so neither text reaches the other's.
+ * @param {string} id @param {Mode} mode @param {Content} restored @param {"before" | "after"} [place]
+ */
+export function restoreDraft(id, mode, restored, place = "before") {
+  const { envelope = null, route } = restored;
+  batch(() => {
+    if (mode === "reply") {
+      const present = saved(id, "envelope");
+      const isMixed = hasDraft(id, "reply") && !isSameAudience(present, envelope);
+      const kept = { account: envelope?.account, subject: envelope?.subject };
+      setSaved(id, "envelope", isMixed ? { ...kept, kind: "reply", to: [], cc: [], isMixed } : envelope);
+      if (route) setSaved(id, "route", route);
+    }
+    addToDraft(id, mode, restored, place);
+  });
+}
+
+/** @param {string} id @param {Mode} mode */
+export function discardDraft(id, mode) {
+  batch(() => {
+    replaceDraft(id, mode, undefined, "");
+    touch(id, mode);
   });
 }
 
 /** @param {string} id */
 export function forgetDrafts(id) {
-  for (const name of /** @type {Name[]} */ (Object.keys(DRAFTS))) setSaved(id, name, DEFAULTS[name]);
+  discardDraft(id, "reply");
+  discardDraft(id, "note");
 }
 
 /**
- * Moves the drafts of a merged ticket. A reply that could now reach other recipients becomes a note.
+ * Moves the drafts of a merged ticket. A reply keeps its recipients, or else becomes a note.
  * @param {string} id @param {string} intoId @param {boolean} isSameCustomer Files belong to one customer.
  */
 export function mergeDrafts(id, intoId, isSameCustomer) {
-  const keepsRecipients = isSameCustomer && !saved(id, "envelope") && !saved(intoId, "envelope");
+  const [reply, note] = [readDraft(id, "reply"), readDraft(id, "note")];
+  const fits = !hasDraft(intoId, "reply") || isSameAudience(reply.envelope, saved(intoId, "envelope"));
+  const staysReply = isSameCustomer && fits && reply.envelope?.kind !== "forward";
+  const asNote = (/** @type {Content} */ { text, files }) => ({ text, files: isSameCustomer ? files : [] });
+  // The entries have other numbers in the remaining ticket.
+  const envelope = reply.envelope && { ...reply.envelope, answers: undefined };
   batch(() => {
-    for (const mode of /** @type {Mode[]} */ (["reply", "note"])) {
-      if (!hasDraft(id, mode)) continue;
-      const html = mode === "reply" ? saved(id, "html") : "";
-      const files = isSameCustomer ? draftFiles(id, mode) : [];
-      addToDraft(intoId, keepsRecipients ? mode : "note", { text: saved(id, mode), html, files }, "after");
-    }
+    if (hasDraft(id, "note")) addToDraft(intoId, "note", asNote(note), "after");
+    if (hasDraft(id, "reply") && staysReply) restoreDraft(intoId, "reply", { ...reply, envelope }, "after");
+    else if (hasDraft(id, "reply")) addToDraft(intoId, "note", asNote(reply), "after");
     forgetDrafts(id);
   });
 }
@@ -166,23 +275,20 @@ export function mergeDrafts(id, intoId, isSameCustomer) {
 /** Records a conversation's ticket, and moves its drafts there. @param {string} id @param {string} ticketId */
 export function linkTicket(id, ticketId) {
   if (draftKey(id) === ticketId) return;
-  const reply = { text: saved(id, "reply"), html: saved(id, "html"), files: draftFiles(id, "reply") };
-  const note = { text: saved(id, "note"), files: draftFiles(id, "note") };
+  const begun = /** @type {Mode[]} */ (["reply", "note"]).filter((mode) => hasDraft(id, mode));
+  const drafts = begun.map((mode) => ({ mode, content: readDraft(id, mode) }));
   batch(() => {
     setSaved(ticketId, "translation", saved(ticketId, "translation") ?? saved(id, "translation"));
+    setSaved(ticketId, "seen", saved(ticketId, "seen") ?? saved(id, "seen"));
     forgetDrafts(id);
     setSaved(id, "ticketId", ticketId);
-    if (reply.text || reply.html || reply.files.length > 0) addToDraft(id, "reply", reply, "after");
-    if (note.text || note.files.length > 0) addToDraft(id, "note", note, "after");
+    for (const { mode, content } of drafts) restoreDraft(id, mode, content, "after");
   });
 }
 
 /** Returns the conversations that were kept for their unfinished work. */
 export function keptConversations() {
-  const ids = storedKeys(prefix())
-    .filter((key) => key.endsWith("/kept"))
-    .map((key) => key.slice(prefix().length, -"/kept".length));
-  return ids.flatMap((id) => saved(id, "kept") ?? []);
+  return savedIds("kept").flatMap((id) => saved(id, "kept") ?? []);
 }
 
 /** Returns true if a draft has a text or a file. @param {string} id @param {Mode} mode */
@@ -204,7 +310,11 @@ export function forgetSaved(id) {
 
 /** Deletes old values, and follows the changes of other tabs. */
 export function startSaved() {
-  for (const key of storedKeys(prefix())) if (Date.now() - read(key).savedMs > RETENTION_MS) save(key, undefined);
+  // A text must not outlive its recipients, which were stored earlier.
+  const byId = Map.groupBy(storedKeys(prefix()), (key) => key.slice(0, key.lastIndexOf("/")));
+  for (const keys of byId.values())
+    if (keys.every((key) => Date.now() - read(key).savedMs > RETENTION_MS))
+      for (const key of keys) save(key, undefined);
   addEventListener("storage", (event) => {
     const key = event.key?.replace("antiphon.", "") ?? "";
     if (cache.has(key)) slot(key).value = read(key).value;

@@ -3,19 +3,17 @@
 // Invariant: the agent's own chat needs nothing from its ticket, which may not exist yet or not answer.
 
 import { setPresence } from "../app/changes.js";
-import { openPane, route } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
 import { useOptions } from "../assist/options.js";
 import { externalRoute } from "../components/delivery.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
-import { Empty, Loading, errorText, whenLoaded } from "../components/states.js";
-import { ObservedConversation } from "../conversations/observed.js";
+import { Empty, errorText, whenLoaded } from "../components/states.js";
 import { hasAdapter } from "../customers/summary.js";
 import { IncidentScripts } from "../incidents/banner.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { h, html, signal, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
+import { h, html, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
 import { appendToReply, dismiss } from "./agent/actions.js";
 import { Consultations, useConsultations } from "./agent/consult.js";
 import { indicate, sessionError } from "./agent/session.js";
@@ -26,14 +24,20 @@ import { CallbackCard } from "./callback.js";
 import { ChannelDialog, channelActions } from "./channel-dialogs.js";
 import { isMailbox } from "./channels.js";
 import { Composer } from "./composer/index.js";
-import { ChannelWarning, VisitorLeft, currentChannel, useDelivery } from "./delivery.js";
+import { useDraftSync } from "./composer/sync.js";
+import { Invitation } from "./conversation/invitation.js";
+import { useWatched } from "./conversation/watch.js";
+import { NoWhisper, Whisper, useWhispering } from "./conversation/whisper.js";
+import { ChannelWarning, VisitorAway, currentChannel, useDelivery } from "./delivery.js";
 import { Actions, Title } from "./header.js";
 import { invitations, isConsultation, markMentionRead } from "./invitations.js";
 import { t } from "./messages.js";
+import { detailsPane } from "./panes.js";
 import { isConversationId, itemPath } from "./paths.js";
 import { ThreadResponses } from "./reads.js";
 import { useThread } from "./recent.js";
 import { hasDraft, hasOutcome, linkTicket, mergeDrafts, saved, setSaved } from "./saved.js";
+import { isPageVisible, useSeen } from "./seen.js";
 import { isMissing, markRead, notifications } from "./ticket/data.js";
 import { TicketDetails } from "./ticket/details.js";
 import { isActive, isMerged } from "./ticket/labels.js";
@@ -49,31 +53,35 @@ import { isPhoneItem } from "./voice/softphone.js";
 /** @typedef {import("./ticket/page.js").Item} Item */
 /** @typedef {ReturnType<typeof useTicketPage>} PageQuery */
 
-const isPageVisible = signal(!document.hidden);
-document.addEventListener("visibilitychange", () => (isPageVisible.value = !document.hidden));
-
-/** Marks the customer's messages, the user's notifications and their mentions as read while they are on the screen. @param {Item} item */
-function useReadMarks({ id, ticket, work }) {
+/** Marks the customer's messages, the user's notifications and their mentions as read once they were seen. @param {Item} item @param {import("./timeline/rows.js").Row[]} rows */
+function useReadMarks(item, rows) {
+  const { id, ticket, work } = item;
+  const unseen = useSeen(item, rows).filter(({ message }) => message?.kind === "KIND_CUSTOMER");
   const isVisible = isPageVisible.value;
-  const newest = Number(work?.items.findLast(isFromCustomer)?.sequence ?? 0);
+  const firstUnseen = unseen.find(({ message }) => message?.conversationId === work?.id)?.message;
+  /** @param {api.TranscriptItem} candidate */
+  const isSeen = (candidate) =>
+    isFromCustomer(candidate) && Number(candidate.sequence) < (firstUnseen?.conversationSequence ?? Infinity);
+  const newest = Number(work?.items.findLast(isSeen)?.sequence ?? 0);
   useEffect(() => {
     if (!work || !isVisible || newest <= saved(work.id, "agentRead")) return;
     setSaved(work.id, "agentRead", newest);
     indicate(work.id, false, newest);
   }, [work?.id, newest, isVisible]);
+  const hasSeenAll = isVisible && unseen.length === 0;
   const unread = notifications.value.data?.notifications.find(
     ({ ticketId, read }) => ticketId === ticket?.ticketId && !read,
   );
   useEffect(() => {
-    if (unread && isVisible) markRead(unread.ticketId).catch(() => {});
-  }, [unread?.notificationId, isVisible]);
+    if (unread && hasSeenAll) markRead(unread.ticketId).catch(() => {});
+  }, [unread?.notificationId, hasSeenAll]);
   const mention = invitations.value.find(
     (invitation) =>
       !isConsultation(invitation) &&
       !invitation.read &&
       [id, work?.id, ...(ticket?.conversationIds ?? [])].includes(invitation.conversationId),
   );
-  useEffect(() => void (mention && markMentionRead(mention.conversationId)), [mention?.wallMs]);
+  useEffect(() => void (mention && isVisible && markMentionRead(mention.conversationId)), [mention?.wallMs, isVisible]);
 }
 
 /** Moves the drafts that a colleague's merge has left behind, in this ticket or in one that was merged into it. @param {Item} item */
@@ -139,22 +147,23 @@ function Notices({ item, query: { error, reload } }) {
   const isWarned =
     warning === "WARNING_FIRST_REPLY" || (warning === "WARNING_CUSTOMER_IDLE" && work && stageOf(work) === "active");
   const retry = html`<button type="button" class="btn small" onClick=${reload}>${common("retry")}</button>`;
-  const monitor =
-    hasRole("ROLE_SUPERVISOR") &&
-    html`<a class="btn small" href="/conversations/${ticket?.conversationId}">${t("monitor")}</a>`;
   const remove =
     work && html`<button type="button" class="btn small" onClick=${() => dismiss(work.id)}>${t("dismiss")}</button>`;
   return html`${isWarned && strip("warn", "alarm-clock", t(warning))}
     ${error && !isMissing(error) && strip("warn", "unplug", work && !ticket ? t("ticketUnavailable") : errorText(error), retry)}
-    ${isColleaguesChat(item) && strip("neutral", isPhone ? "phone-call" : "messages-square", isPhone ? phone("colleaguesCall", colleague) : t("colleaguesChat", colleague), monitor)}
+    ${isColleaguesChat(item) && strip("neutral", isPhone ? "phone-call" : "messages-square", isPhone ? phone("colleaguesCall", colleague) : t("colleaguesChat", colleague))}
     ${ticket?.released && !isOpen(work) && strip("neutral", "hand", tickets("releasedText", colleague))}
-    ${ticket?.withBot && strip("neutral", "bot", t("withBot"), monitor)}
+    ${ticket?.withBot && strip("neutral", "bot", t("withBot"))}
     ${work && shownStage(work) === "removed" && (canReply(item) || (isPhone && ticket)) && strip("accent", "info", removalText(work, work.removal ?? ""), remove)}`;
 }
 
-/** The composer, or what replaces it. @param {Parameters<typeof Composer>[0]} props */
-function Footer(props) {
-  const { ticket, work } = props.item;
+/** The composer, or what replaces it. @param {Parameters<typeof Composer>[0] & {whispering: ReturnType<typeof useWhispering>}} props */
+function Footer({ whispering: { isOn, isPending, action }, ...props }) {
+  const { ticket, work, watched } = props.item;
+  const onLeave = action ? action.onSelect : undefined;
+  if (isPending) return null;
+  if (isOn && watched) return html`<${Whisper} key=${watched.id} watched=${watched} onLeave=${onLeave} />`;
+  if (isOn) return html`<${NoWhisper} onLeave=${onLeave} />`;
   const isInWrapUp = work && !isOpen(work) && (stageOf(work) === "wrapUp" || hasOutcome(work.id));
   // The notes of a call can be finished after it.
   if (isPhoneItem(props.item) && (ticket ? !isMerged(ticket) : isOpen(work)))
@@ -164,7 +173,7 @@ function Footer(props) {
     if (!props.canReply) return html`<${Removed} work=${work} />`;
   }
   if (!ticket || !isMerged(ticket)) return html`<${Composer} ...${props} />`;
-  return html`<p class="observed-ended muted sm">
+  return html`<p class="no-composer muted sm">
     ${icon("merge", "s")}<a class="link" href=${itemPath(ticket.mergedInto)}>${tickets("mergedInto", { id: ticket.mergedInto })}</a>
   </p>`;
 }
@@ -174,13 +183,17 @@ function Footer(props) {
  * @param {Item} item @param {boolean} isLoading True until it is known whether there is a ticket.
  */
 function useChannel(item, isLoading) {
-  const { ticket, work, page } = item;
+  const { ticket, work, page, watched } = item;
   const [dialog, setDialog] = useState("");
   const summary = isOpen(work) ? work?.summary : undefined;
-  const { account = "", customer = "" } = ticket ?? work?.summary ?? {};
+  const { account = "", customer = "" } = ticket ?? work?.summary ?? watched?.conversation ?? {};
   const isWritten = !isPhoneItem(item);
-  const target = ticket ? { ticketId: ticket.ticketId } : { conversationId: work?.id };
-  const isAway = summary ? summary.asynchronous : !ticket?.live;
+  const target = ticket ? { ticketId: ticket.ticketId } : { conversationId: work?.id ?? watched?.id };
+  const isAway = summary
+    ? summary.asynchronous
+    : ticket || !watched
+      ? !ticket?.live
+      : watched.conversation.asynchronous;
   const hasDelivery = !isLoading && isWritten && customer && (isAway || ticket?.channelName);
   const query = useDelivery(hasDelivery ? target : undefined, page);
   const delivery = query.data;
@@ -203,53 +216,62 @@ function useChannel(item, isLoading) {
   };
 }
 
-/** @param {{item: Item, query: PageQuery, articleCount?: number}} props */
-function Panes({ item, query, articleCount }) {
-  const { id, page, ticket, work } = item;
-  // A narrow window has no room for the details next to the timeline, so a button shows them.
-  const showsDetails = route.value.pane === "details";
+/** Tells colleagues that the user has a ticket open, unless a supervisor is watching their chat or call. @param {Item} item */
+function useViewing(item) {
+  const ticketId = hasRole("ROLE_SUPERVISOR") && isColleaguesChat(item) ? "" : (item.ticket?.ticketId ?? "");
+  // This also has the node push the ticket's consultations, and the messages of a live chat that is not the user's.
+  useLayoutEffect(() => {
+    setPresence(ticketId);
+    return () => setPresence("");
+  }, [ticketId]);
+}
+
+/** @param {{item: Item, query: PageQuery, watching: import("./conversation/watch.js").Watching, articleCount?: number}} props */
+function Panes({ item, query, watching, articleCount }) {
+  const { id, page, ticket, work, watched } = item;
   const own = isOpen(work) ? work : undefined;
   const consultations = useConsultations(own);
   const channel = useChannel(item, !page && !query.error);
-  const rows = useMemo(() => mergeRows(page, work), [page, work?.id, work?.items, work?.notes]);
-  useReadMarks(item);
+  const stream = work ?? (watched?.isFollowed ? watched : undefined);
+  const rows = useMemo(() => mergeRows(page, stream), [page, stream?.id, stream?.items, stream?.notes]);
+  useDraftSync(item);
+  useReadMarks(item, rows);
   useMergedDrafts(item);
   useOptions(work?.id ?? (ticket?.customer && !ticket.internal ? ticket.ticketId : ""));
-  // This also has the node push the ticket's consultations, and the messages of a live chat that is not the user's.
-  useLayoutEffect(() => {
-    setPresence(ticket?.ticketId ?? "");
-    return () => setPresence("");
-  }, [ticket?.ticketId]);
+  useViewing(item);
   const medium = mediumOf(item);
+  const details = detailsPane(medium === "mail");
   const mayReply = canReply(item);
+  const whispering = useWhispering(item, mayReply, watching);
   const origin = work?.summary ?? ticket;
   /** @param {string} text */
   function append(text) {
-    if (showsDetails) history.back();
+    if (details.isCovering) details.toggle();
     appendToReply(id, text);
   }
-  const insert = mayReply ? append : undefined;
-  const conversationId = work?.id ?? ticket?.conversationId;
+  const insert = mayReply && !whispering.isOn ? append : undefined;
+  const conversationId = work?.id ?? ticket?.conversationId ?? watched?.id;
   return html`<section class="thread" aria-label=${t("conversation")}>
       <div class="bar">
-        <${Title} item=${item} channel=${channel.name} isChat=${medium === "chat" && (!!work || !!ticket?.live)} />
-        <${Actions} item=${item} isChat=${medium === "chat"} channelItems=${channel.menu} onConsulted=${consultations.reload} />
-        <button type="button" class="btn square ghost toggle-details" aria-label=${t("details")} aria-expanded=${showsDetails}
-          onClick=${() => (showsDetails ? history.back() : openPane("details"))}>${icon("panel-right")}</button>
+        <${Title} item=${item} hasDetails=${details.isShown} channel=${channel.name} isChat=${medium === "chat" && (!!work || !ticket || ticket.live)} />
+        <${Actions} item=${item} isChat=${medium === "chat"} extraItems=${[whispering.action, ...channel.menu]} onConsulted=${consultations.reload} />
+        <button type="button" class="btn square ghost toggle-details" aria-label=${t("details")} title=${t("details")}
+          aria-expanded=${details.isShown} onClick=${details.toggle}>${icon("panel-right")}</button>
       </div>
       ${insert && origin?.customer && html`<${IncidentScripts} conversation=${origin} onInsert=${insert} />`}
       <${Notices} item=${item} query=${query} />
+      ${watched?.isInvited && html`<${Invitation} conversationId=${watched.id} />`}
       ${own && isPhoneItem(item) && html`<${PausedWork} conversationId=${own.id} /><${OwedCallback} work=${own} />`}
       ${own && html`<${Consultations} work=${own} consultations=${consultations} />`}
       ${conversationId && medium === "chat" && channel.hasLeft && html`<${CallbackCard} conversationId=${conversationId} earlierIds=${ticket?.conversationIds} item=${item} version=${rows.length} />`}
       <${Timeline} key=${work?.id ?? id} item=${item} rows=${rows} isExternal=${channel.isExternal} hasLeft=${channel.hasLeft}
-        canReply=${mayReply} onShowEarlier=${query.showEarlier} />
-      ${mayReply && html`<${ChannelWarning} query=${channel.query} entries=${page?.entries ?? []} remedies=${channel.remedies} />`}
-      ${mayReply && channel.hasLeft && html`<${VisitorLeft} ticket=${ticket} />`}
-      <${Footer} item=${item} medium=${medium} canReply=${mayReply} delivery=${channel.query.data} isConsulting=${consultations.open.length > 0} />
+        canReply=${mayReply} isCurrent=${query.isCurrent} onShowEarlier=${query.showEarlier} />
+      ${(mayReply || whispering.isOn) && html`<${ChannelWarning} query=${channel.query} entries=${page?.entries ?? []} remedies=${channel.remedies} />`}
+      ${mayReply && channel.hasLeft && html`<${VisitorAway} item=${item} />`}
+      <${Footer} item=${item} whispering=${whispering} medium=${medium} canReply=${mayReply} delivery=${channel.query.data} isConsulting=${consultations.open.length > 0} />
       ${channel.dialog}
     </section>
-    <div class="details-pane ${showsDetails ? "shown" : ""}"><${TicketDetails} item=${item} rows=${rows} articleCount=${articleCount} onInsert=${insert} /></div>`;
+    <div class="details-pane ${details.isShown ? "shown" : ""}"><${TicketDetails} item=${item} rows=${rows} articleCount=${articleCount} onInsert=${insert} /></div>`;
 }
 
 /** @param {{id: string, articleCount?: number}} props */
@@ -262,21 +284,16 @@ function Content({ id, articleCount }) {
     if (ticket && isConversationId(id)) linkTicket(id, ticket.ticketId);
     if (ticket && work) linkTicket(work.id, ticket.ticketId);
   }, [ticket?.ticketId, work?.id]);
-  // A colleague who is invited into a running conversation follows it, and answers in it.
-  const isInvited = invitations.value.some(
-    (invitation) => invitation.conversationId === id && (isConsultation(invitation) || ticket?.conversationId === id),
-  );
-  const isSessionKnown = !me().agent || missingCells.value || sessionError.value;
-  if (work || (ticket && !isInvited))
-    return html`<${Panes} item=${{ id, page, ticket, work }} query=${query} articleCount=${articleCount} />`;
-  if (isConversationId(id) && (isInvited || query.error))
-    return isSessionKnown
-      ? html`<${ObservedConversation} id=${id} />`
-      : html`<div class="placeholder"><${Loading} /></div>`;
+  const isSessionKnown = !me().agent || !!missingCells.value || !!sessionError.value;
+  const watching = useWatched({ id, ticket, work }, !!ticket || (!!query.error && isSessionKnown));
+  const { watched } = watching;
+  if (work || ticket || watched)
+    return html`<${Panes} item=${{ id, page, ticket, work, watched }} query=${query} watching=${watching} articleCount=${articleCount} />`;
+  const source = isConversationId(id) ? watching.query : query;
   return html`<div class="placeholder">${
-    isMissing(query.error)
+    isMissing(source.error)
       ? html`<${Empty} icon="search" tone="neutral" title=${tickets("notFound")} text=${tickets("notFoundText")} />`
-      : whenLoaded(query, () => null)
+      : whenLoaded({ ...source, data: undefined }, () => null)
   }</div>`;
 }
 

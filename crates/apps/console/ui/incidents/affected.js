@@ -95,7 +95,7 @@ export function Affected({ incident }) {
           label: t("affectedCustomers"),
           rows: customers,
           name: ({ conversationId }) => conversationId,
-          href: ({ conversationId }) => `/conversations/${encodeURIComponent(conversationId)}`,
+          href: ({ conversationId }) => `/inbox/all/${encodeURIComponent(conversationId)}`,
           columns: [
             [t("customer"), ({ displayName, customer }) => displayName || addressText({ address: customer })],
             [t("channel"), ({ account }) => accountName(account)],

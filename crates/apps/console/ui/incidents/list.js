@@ -1,5 +1,6 @@
 // The screen's first page: the incidents that need attention, and the resolved ones.
 
+import { AddressWarning } from "../cluster/address-warning.js";
 import { ExportButton, toSheet } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { badge, list, usePages } from "../components/list.js";
@@ -106,6 +107,7 @@ export function IncidentList() {
     ${canManage() && html`<a class="btn" href="/incidents/playbooks">${icon("zap")}${t("playbooks")}</a>`}
     <a class="btn primary" href="/incidents/new">${icon("plus")}${t(canManage() ? "newIncident" : "reportIncident")}</a>`;
   return html`<${Page} title=${t("incidents")} actions=${actions}>
+    ${canManage() && html`<${AddressWarning} />`}
     ${active.data && html`<${ErrorBanner} error=${active.error} />`}
     <div class="heading row"><h2 class="grow">${t("active")}</h2>
       ${rows.length > 0 && html`<${ExportButton} name="${t("incidents")} ${t("active")}" load=${() => activeSheet(rows)} />`}</div>

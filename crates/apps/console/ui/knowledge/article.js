@@ -7,7 +7,7 @@ import { t as common } from "../components/messages.js";
 import { Page } from "../components/page.js";
 import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
-import { languageName } from "../conversations/summary.js";
+import { languageName } from "../inbox/conversation/summary.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -16,7 +16,7 @@ import { Diff } from "../settings/routing/review.js";
 import { Actions, restore } from "./actions.js";
 import { asText, storedDraft, toFields } from "./draft.js";
 import { t } from "./messages.js";
-import { canPublish, listLink, pathOf, stateBadges, visibilityBadge, votesText } from "./parts.js";
+import { listLink, pathOf, stateBadges, visibilityBadge, votesText } from "./parts.js";
 
 /** @typedef {import("./actions.js").Props & knowledge.GetArticleResponse & {version: number}} Props `version` is 0 for the newest content. */
 /** @typedef {import("../lib/preact.js").Children} Children */
@@ -86,7 +86,7 @@ function Facts({ article, content, translations }) {
       ${fact(
         t("source"),
         article.conversationId &&
-          html`<a class="link" href="/${canPublish() ? "conversations" : "inbox/all"}/${encodeURIComponent(article.conversationId)}">${common("openConversation")}</a>`,
+          html`<a class="link" href="/inbox/all/${encodeURIComponent(article.conversationId)}">${common("openConversation")}</a>`,
       )}
       ${fact(t("helpCenter"), article.url && html`<a class="link" href=${article.url} target="_blank">${t("openPage")}</a>`)}
     </dl>`,

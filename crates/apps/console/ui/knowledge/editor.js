@@ -8,7 +8,7 @@ import { t as common } from "../components/messages.js";
 import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
-import { languageName } from "../conversations/summary.js";
+import { languageName } from "../inbox/conversation/summary.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";

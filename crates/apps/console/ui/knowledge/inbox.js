@@ -5,7 +5,7 @@
 import { icon } from "../components/icon.js";
 import { Markup } from "../components/markup.js";
 import { plain } from "../components/text.js";
-import { Section, sectionBody } from "../conversations/section.js";
+import { Section, sectionBody } from "../inbox/conversation/section.js";
 import { excerpt } from "../inbox/agent/work.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";

@@ -2,12 +2,13 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { AddressWarning } from "../cluster/address-warning.js";
 import { Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { list, usePages } from "../components/list.js";
 import { Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { languageName } from "../conversations/summary.js";
+import { languageName } from "../inbox/conversation/summary.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -127,6 +128,7 @@ export function ArticleList() {
     ${hasRole("ROLE_ADMIN") && html`<a class="btn" href="/settings/import?source=sitemap">${icon("globe")}${t("importSite")}</a>`}
     <a class="btn primary" href="/knowledge/new">${icon("plus")}${t("newArticle")}</a>`;
   return html`<${Page} title=${listLink().title} actions=${actions}>
+    ${hasRole("ROLE_ADMIN") && html`<${AddressWarning} />`}
     <${Filters} text=${get("q")} filter=${filter} />
     ${get("q").trim() ? html`<${Results} text=${get("q").trim()} filter=${filter} />` : html`<${Listing} key=${JSON.stringify(filter)} filter=${filter} />`}
   <//>`;

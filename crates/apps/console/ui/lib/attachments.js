@@ -5,7 +5,7 @@
 import { ApiError, failure, refusedByProxy, toApiError } from "./connect.js";
 import { connection, sleep } from "./connection.js";
 import { number } from "./format.js";
-import { LIMITS, LISTS } from "./server.js";
+import { LIMITS, LISTS } from "./server-files.js";
 
 /** How many files one message can have. */
 export const FILES_MAX = LIMITS["tickets.NewComment.attachment_ids.items"];

@@ -21,6 +21,7 @@ const PACKAGES = {
   DeliveryService: "channels",
   DataExportService: "backup",
   DeskService: "desk",
+  DraftService: "tickets",
   EventService: "webhooks",
   HotlineService: "hotline",
   InboxPageService: "console",

@@ -11,9 +11,9 @@ import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { Transcript } from "../components/transcript.js";
-import { CallHistory } from "../conversations/calls.js";
-import { readPages } from "../conversations/reader.js";
-import { Score } from "../conversations/summary.js";
+import { CallHistory } from "./calls.js";
+import { readPages } from "../inbox/conversation/reader.js";
+import { Score } from "../inbox/conversation/summary.js";
 import { useCalls } from "../inbox/voice/cards.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
 import { articleLanguage, startArticle } from "../knowledge/draft.js";
@@ -27,7 +27,7 @@ import { t } from "./messages.js";
 import { Questions, Results, Statement, isSubmitted, scoreBadge, stateBadge } from "./scorecard.js";
 import { openReview } from "./start.js";
 
-/** @typedef {import("../conversations/reader.js").Reading} Reading */
+/** @typedef {import("../inbox/conversation/reader.js").Reading} Reading */
 /** @typedef {quality.GetReviewResponse & {review: quality.QualityReview}} Found */
 /** @typedef {Pick<quality.ReviewEvaluation, "answers" | "summary" | "comments">} Draft */
 

@@ -2,10 +2,8 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
-import { icon } from "../components/icon.js";
 import { toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
-import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 
 /** Opens the conversation's review or calibration, which is created if necessary. @param {string} conversationId */
@@ -15,9 +13,9 @@ export function openReview(conversationId, calibration = false) {
     .then(({ reviewId }) => navigate(`/quality/${reviewId}`), toastError);
 }
 
-/** @param {{conversation: api.ConversationSummary}} props */
-export function ReviewButton({ conversation: { conversationId, state, lastWriter } }) {
+/** Returns the action that reviews a colleague's ended conversation. @param {api.ConversationSummary} conversation @returns {import("../inbox/header.js").Action | false} */
+export function reviewAction({ conversationId, state, lastWriter }) {
   const hasEnded = state === "CONVERSATION_STATE_CLOSED" || state === "CONVERSATION_STATE_WRAP_UP";
-  if (!hasEnded || !lastWriter || lastWriter === me().agent) return null;
-  return html`<button type="button" class="btn" onClick=${() => openReview(conversationId)}>${icon("badge-check")}${t("review")}</button>`;
+  if (!hasEnded || !lastWriter || lastWriter === me().agent) return false;
+  return { label: t("review"), icon: "badge-check", isButton: true, onSelect: () => openReview(conversationId) };
 }

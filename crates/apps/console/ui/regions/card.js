@@ -1,7 +1,7 @@
 // The card beside a conversation that describes the customer's region.
 
-import { fact, localTime } from "../conversations/facts.js";
-import { Section } from "../conversations/section.js";
+import { fact, localTime } from "../inbox/conversation/facts.js";
+import { Section } from "../inbox/conversation/section.js";
 import { useRead } from "../inbox/reads.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
 import { connection } from "../lib/connection.js";

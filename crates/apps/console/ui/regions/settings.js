@@ -7,7 +7,7 @@ import { confirmAction } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
-import { Page, RevisionForm } from "../components/page.js";
+import { Page, PageSection, RevisionForm } from "../components/page.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
@@ -19,7 +19,7 @@ import { LIMITS } from "../lib/server.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 
-const PATH = "/settings/regions";
+const PATH = "/settings/sites/regions";
 
 const loadRegions = () => connection.call("RegionService/ListRegions", {});
 /** @param {number | undefined} seconds */
@@ -87,8 +87,8 @@ function groups(profile) {
   ];
 }
 
-/** @param {{region: string}} props */
-function ProfilePage({ region }) {
+/** @param {{record?: string}} props */
+export function RegionPage({ record: region = "" }) {
   async function load() {
     const found = (await loadRegions()).regions.find((candidate) => candidate.region === region);
     if (!found) throw new ApiError({ message: t("noRegion") });
@@ -103,7 +103,7 @@ function ProfilePage({ region }) {
   <//>`;
 }
 
-function RegionList() {
+export function RegionList() {
   const [query, action] = [useQuery(loadRegions, []), useAction()];
   const estimate = () =>
     action.run(() => connection.call("RegionService/EstimatePatience", { requestId: newId() }).then(query.reload));
@@ -114,7 +114,7 @@ function RegionList() {
     );
   const actions = html`${query.data?.hasSample && badge(common("sampleData"), "outline")}
     <button type="button" class="btn" aria-busy=${action.busy} onClick=${estimate}>${icon("refresh-cw")}${t("estimateNow")}</button>`;
-  return html`<${Page} title=${app("regions")} text=${t("regionsText")} actions=${actions}>
+  return html`<${PageSection} title=${app("regions")} text=${t("regionsText")} actions=${actions}>
     <${ErrorBanner} error=${action.error} />
     ${whenLoaded(
       query,
@@ -157,9 +157,4 @@ function RegionList() {
         })}`,
     )}
   <//>`;
-}
-
-/** @param {{record?: string}} props */
-export function RegionSettings({ record }) {
-  return record ? html`<${ProfilePage} region=${record} />` : html`<${RegionList} />`;
 }

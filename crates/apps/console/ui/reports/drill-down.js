@@ -59,7 +59,7 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
     <th scope="row">${
       conversation.isSample
         ? html`<span class="badge outline">${common("sampleData")}</span>`
-        : html`<a class="link" href="/${conversation.isTicket ? "inbox/all" : "conversations"}/${encodeURIComponent(conversation.id)}">${conversation.isTicket ? conversation.id : common("openConversation")}</a>`
+        : html`<a class="link" href="/inbox/all/${encodeURIComponent(conversation.id)}">${conversation.isTicket ? conversation.id : common("openConversation")}</a>`
     }</th>
     <td>${partText(conversation)}</td>
     <td class="num">${at(conversation.openedWallMs)}</td>

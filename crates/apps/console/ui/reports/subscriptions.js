@@ -1,5 +1,6 @@
 // The reports that are sent by email.
 
+import { AddressWarning } from "../cluster/address-warning.js";
 import { field } from "../components/draft.js";
 import { ExportButton } from "../components/export.js";
 import { confirmAction, showForm } from "../components/form-dialogs.js";
@@ -30,6 +31,7 @@ function edit({ subscriptions, emailAccounts }, view, reload, existing) {
   showForm({
     title: existing ? shared("edit") : t("emailReport"),
     description: existing ? undefined : t("emailReportText"),
+    intro: html`<${AddressWarning} isSent />`,
     initial: {
       name: "",
       query,

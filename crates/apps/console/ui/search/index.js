@@ -1,16 +1,52 @@
 // The search screen: one box, with results from the knowledge base, tickets and customers.
 
 import { t as app } from "../app/messages.js";
-import { navigate, route } from "../app/router.js";
+import { navigate, route, setQuery } from "../app/router.js";
 import { formValues } from "../components/dialog.js";
 import { icon } from "../components/icon.js";
-import { Empty } from "../components/states.js";
+import { Tabs } from "../components/menu.js";
+import { useSearch } from "../customers/search.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { readFilters } from "./filters.js";
 import { t } from "./messages.js";
-import { QUERY_BYTES_MAX, searchPath, toQuery } from "./query.js";
-import { Articles, Customers, Tickets } from "./results.js";
+import { QUERY_BYTES_MAX, toQuery } from "./query.js";
+import { Articles, Customers, useArticles } from "./results.js";
+import { Tickets, useTickets } from "./tickets.js";
 
 export { Palette } from "./palette.js";
+
+/** Each kind has its own service, so one that fails or is slow does not affect the others. @param {{query: string}} props */
+function Results({ query }) {
+  const filters = readFilters(route.value.query);
+  const tickets = useTickets(query, filters);
+  const customers = useSearch(query, !query);
+  const articles = useArticles(query);
+  const ticketTab = {
+    id: "",
+    label: t("tickets"),
+    count: tickets.data?.count,
+    view: html`<${Tickets} query=${query} filters=${filters} result=${tickets} />`,
+  };
+  const tabs = [
+    ticketTab,
+    {
+      id: "customers",
+      label: t("customers"),
+      // The number of further pages is unknown.
+      count: customers.data?.hasMore ? undefined : customers.data?.customers.length,
+      view: html`<${Customers} query=${query} result=${customers} />`,
+    },
+    {
+      id: "articles",
+      label: t("articles"),
+      count: articles.data?.length,
+      view: html`<${Articles} result=${articles} />`,
+    },
+  ];
+  const current = (query && tabs.find(({ id }) => id === route.value.query.get("in"))) || ticketTab;
+  return html`${query && html`<${Tabs} label=${t("results")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => setQuery({ in: id })} />`}
+    <div class="scroll"><section aria-label=${current.label}>${current.view}</section></div>`;
+}
 
 export function Screen() {
   const query = toQuery(route.value.query.get("q") ?? "");
@@ -24,7 +60,10 @@ export function Screen() {
   function submit(event) {
     event.preventDefault();
     const q = toQuery(formValues(event).q ?? "");
-    navigate(searchPath(q), { replace: q === query });
+    const address = new URLSearchParams(route.value.query);
+    address.set("q", q);
+    address.delete("shown");
+    navigate(`/search?${address}`, { replace: q === query });
     setRound(round + 1);
   }
   return html`<main class="page search-screen">
@@ -37,12 +76,6 @@ export function Screen() {
         <button class="btn primary">${t("submit")}</button>
       </form>
     </header>
-    ${
-      query
-        ? html`<div key=${`${round} ${query}`} class="content">
-          ${[Articles, Tickets, Customers].map((Group) => html`<${Group} query=${query} />`)}
-        </div>`
-        : html`<${Empty} icon="search" title=${t("startTitle")} text=${t("startText")} />`
-    }
+    <${Results} key=${round} query=${query} />
   </main>`;
 }

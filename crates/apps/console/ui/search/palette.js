@@ -11,8 +11,8 @@ import { errorText } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
 import { addressText, profileName, profilePath } from "../customers/summary.js";
-import { itemPath } from "../inbox/paths.js";
-import { viewName } from "../inbox/ticket/labels.js";
+import { isConversationId, itemPath } from "../inbox/paths.js";
+import { isMerged, label, viewName } from "../inbox/ticket/labels.js";
 import { connection, sleep } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
@@ -48,7 +48,7 @@ function placeRows(query) {
     ),
     linkRow("/inbox/suspended", "mail-warning", app("suspended"), app("inbox")),
     ...settings.map((page) => ({
-      ...linkRow(page.path, page.icon, page.title, app("settings")),
+      ...linkRow(page.path, page.icon, page.title, page.place || app("settings")),
       keywords: page.keywords,
     })),
   ];
@@ -58,9 +58,15 @@ function placeRows(query) {
 async function findTickets(query, signal) {
   const request = { filter: { query: ticketQuery(query) }, pageSize: RECORDS_MAX };
   const { tickets, missingCells } = await connection.call("TicketService/ListTickets", request, { signal });
-  const rows = tickets.map(({ ticketId, subject, customerName }) =>
-    linkRow(itemPath(ticketId), "ticket", subject || ticketId, [ticketId, customerName].filter(Boolean).join(" · ")),
-  );
+  // A merged ticket is the same request as the one in which it continues.
+  const isRepeat = (/** @type {tickets.Ticket} */ ticket) =>
+    isMerged(ticket) && tickets.some(({ ticketId }) => ticketId === ticket.mergedInto);
+  const rows = tickets
+    .filter((ticket) => !isRepeat(ticket))
+    .map(({ ticketId, subject, customerName, status }) => {
+      const detail = [ticketId, customerName, label(status)].filter(Boolean).join(" · ");
+      return linkRow(itemPath(ticketId), "ticket", subject || ticketId, detail);
+    });
   return { rows, isPartial: missingCells.length > 0 };
 }
 
@@ -108,12 +114,14 @@ function useRows(query) {
   const customers = useFound(query, findCustomers);
   const articles = useFound(query, findArticles);
   const searches = [tickets, customers, articles];
-  const everywhere = linkRow(searchPath(query), "search", query ? t("everywhereFor", { query }) : t("startTitle"));
+  const everywhere = linkRow(searchPath(query), "search", query ? t("allResults", { query }) : t("startTitle"));
+  // Logs and the command line name a conversation, which opens as its ticket.
+  const named = isConversationId(query) ? [linkRow(itemPath(query), "ticket", t("openId", { id: query }))] : [];
   /** @type {RowGroup[]} */
   const groups = [
     { title: t("commands"), rows: matching(commandRows(), query) },
     { title: t("goTo"), rows: matching(placeRows(query), query) },
-    { title: t("tickets"), rows: tickets.data?.rows ?? [] },
+    { title: t("tickets"), rows: [...named, ...(tickets.data?.rows ?? [])] },
     { title: t("customers"), rows: customers.data?.rows ?? [] },
     { title: t("articles"), rows: articles.data?.rows ?? [] },
     { title: app("search"), rows: [{ ...everywhere, id: "everywhere" }] },

@@ -18,6 +18,22 @@ export function searchPath(query) {
   return query ? `/search?${new URLSearchParams({ q: query })}` : "/search";
 }
 
+/** @param {string} text */
+export const isDate = (text) => /^\d{4}-\d\d-\d\d$/.test(text) && !Number.isNaN(Date.parse(text));
+
+/** Returns the times between which two inclusive dates lie in the browser's time zone. An empty date is no limit. @param {string} from @param {string} to */
+export function period(from, to) {
+  /** @param {string} date @param {number} days */
+  function midnight(date, days) {
+    const start = new Date(`${date}T00:00`);
+    return start.setDate(start.getDate() + days);
+  }
+  return {
+    fromWallMs: from ? Math.max(0, midnight(from, 0)) : 0,
+    beforeWallMs: to ? Math.max(1, midnight(to, 1)) : 0,
+  };
+}
+
 /** Returns the query for tickets, in which `#1042` stands for `1042`. @param {string} query */
 export function ticketQuery(query) {
   return query.replace(/^#(?=[\d-]+$)/, "");

@@ -3,7 +3,7 @@
 import { field, named } from "../components/draft.js";
 import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
 import { allPages, badge, list } from "../components/list.js";
-import { AddButton, Page } from "../components/page.js";
+import { AddButton, PageSection } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
@@ -56,7 +56,7 @@ export function ApiKeys() {
       connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }).then(query.reload),
     );
   const add = html`<${AddButton} label=${t("createKey")} onClick=${() => createKey(query.reload)} />`;
-  return html`<${Page} title=${t("apiKeys")} text=${t("apiKeysText")} actions=${add}>
+  return html`<${PageSection} title=${t("apiKeys")} text=${t("apiKeysText")} actions=${add}>
     ${whenLoaded(query, (pages) =>
       list({
         label: t("apiKeys"),

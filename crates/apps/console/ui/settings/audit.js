@@ -56,6 +56,7 @@ const TRANSLATED = /** @type {const} */ ([
   "SetCompany",
   "GetTicket",
   "ListTickets",
+  "SearchTickets",
   "GetTicketMail",
   "GetTicketDownload",
   "CreateTicket",
@@ -63,10 +64,14 @@ const TRANSLATED = /** @type {const} */ ([
   "BulkUpdateTickets",
   "ReplyToTicket",
   "CancelReply",
+  "UndoStatusChange",
   "SendNewMail",
   "PickTicket",
   "MergeTickets",
   "SplitTicket",
+  "RedactEntry",
+  "EditNote",
+  "DeleteNote",
   "ChangeTicketCustomer",
   "MarkAsSpam",
   "ApplyMacro",
@@ -218,7 +223,7 @@ function useCustomerNames(entries) {
  */
 function targetOf(id, customerNames) {
   if (CONVERSATION_ID.test(id))
-    return html`<a class="link" href="/conversations/${id}" title=${id}>${common("openConversation")}</a>`;
+    return html`<a class="link" href="/inbox/all/${id}" title=${id}>${common("openConversation")}</a>`;
   if (TICKET_ID.test(id)) return html`<a class="link" href="/inbox/all/${id}">${id}</a>`;
   if (CUSTOMER_ID.test(id))
     return html`<a class="link" href=${profilePath(id)} title=${id}>${plain(customerNames.get(id) ?? t("auditCustomer"))}</a>`;

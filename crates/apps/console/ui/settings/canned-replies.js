@@ -1,51 +1,21 @@
 // Personal and shared canned replies.
 
 import { hasRole } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { confirmAction, showDialog } from "../components/form-dialogs.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
+import { stripFormatting } from "../components/text.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { variableList } from "../lib/lists.js";
 import { html } from "../lib/preact.js";
-import { LISTS } from "../lib/server.js";
+import { CannedReplyDialog, loadReplies } from "./canned-reply-dialog.js";
 import { t } from "./messages.js";
 
-const VARIABLES = variableList([...LISTS["desk.VARIABLES"], "attribute.NAME"]);
-
-const loadReplies = async () => (await connection.call("DeskService/ListCannedReplies", {})).replies;
-
-/**
- * Edits a reply, or adds one. A shared reply that the user may not change is saved as a personal copy.
- * @param {() => void} reload @param {desk.CannedReply} [existing]
- */
+/** @param {() => void} reload @param {desk.CannedReply} [existing] */
 function editReply(reload, existing) {
-  const canShare = hasRole("ROLE_SUPERVISOR");
-  const isNew = !existing || (existing.shared && !canShare);
-  const hint = t("variablesHint", { variables: VARIABLES });
-  showForm({
-    title: t(isNew ? "addReply" : "editReply"),
-    initial: { shortcut: "", text: "", ...existing, shared: canShare && !!existing?.shared },
-    fields: [
-      field("shortcut", t("shortcut"), {
-        hint: t("shortcutHint"),
-        attributes: { required: true, maxlength: 64, readonly: !isNew },
-      }),
-      field("text", t("text"), { kind: "textarea", hint, attributes: { required: true, rows: 6 } }),
-      field("shared", t("shareReply"), { kind: "flag", when: () => canShare && isNew }),
-    ],
-    async submit(reply) {
-      const isSame = (/** @type {desk.CannedReply} */ other) =>
-        other.shared === reply.shared && other.shortcut === reply.shortcut;
-      if (isNew && (await loadReplies()).some(isSame)) throw new ApiError({ message: t("shortcutTaken") });
-      await connection.call("DeskService/SetCannedReply", { requestId: newId(), reply });
-      reload();
-    },
-  });
+  showDialog((onClose) => html`<${CannedReplyDialog} existing=${existing} onSaved=${reload} onClose=${onClose} />`);
 }
 
 export function CannedReplies() {
@@ -64,7 +34,7 @@ export function CannedReplies() {
         name: ({ shortcut, shared }) => `/${shortcut} (${t(shared ? "shared" : "personal")})`,
         columns: [
           [t("shortcut"), (reply) => `/${reply.shortcut}`],
-          [t("text"), (reply) => reply.text],
+          [t("text"), ({ text, files }) => [stripFormatting(text), ...files.map(({ name }) => `[${name}]`)].join(" ")],
           [t("visibility"), (reply) => (reply.shared ? badge(t("shared"), "accent") : badge(t("personal")))],
         ],
         actions(reply) {

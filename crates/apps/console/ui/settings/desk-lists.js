@@ -1,7 +1,7 @@
 // The lists from which agents choose in the inbox.
 
 import { field } from "../components/draft.js";
-import { Page, RevisionForm } from "../components/page.js";
+import { PageSection, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { choiceLabel } from "../inbox/catalog.js";
 import { connection, newId } from "../lib/connection.js";
@@ -46,7 +46,7 @@ export function DeskLists() {
     { title: t("notReadyReasons"), text: t("notReadyText"), fields: choices("notReadyReasons") },
     { title: t("suggestedTags"), text: t("suggestedTagsText"), fields: [tags] },
   ];
-  return html`<${Page} title=${t("deskLists")}>
+  return html`<${PageSection} title=${t("deskLists")}>
     ${whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} groups=${groups} initial=${initial} load=${load} save=${save} />`)}
   <//>`;
 }

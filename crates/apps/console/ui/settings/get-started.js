@@ -1,19 +1,23 @@
 // The Get started page: five steps from a new node to answered mail and chats.
 //
-// Invariant: no progress is stored. Each step derives its own from the settings, so the page is also right after a
-// change through another page, the CLI or the API.
+// Invariant: no step's progress is stored. Each derives its own from the settings, so the page is also right after a
+// change through another page, the CLI or the API. The cluster stores only whether admins still start on this page.
 
 import { t as app } from "../app/messages.js";
 import { navigate } from "../app/router.js";
+import { homePath } from "../app/screens.js";
+import { AddressWarning } from "../cluster/address-warning.js";
 import { isForming } from "../cluster/health.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
+import { toastError } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { connection, sleep } from "../lib/connection.js";
 import { useChange, useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";
 import { html, useEffect, useRef } from "../lib/preact.js";
+import { finishSetup } from "./company.js";
 import { t } from "./messages.js";
 import { loadRouting, useRouting } from "./routing/config.js";
 import { STEP_NAMES, stepPath } from "./step.js";
@@ -27,18 +31,28 @@ import { step as team } from "./steps/team.js";
 /** @typedef {import("./step.js").Progress & {name: StepName}} StepState */
 
 /** @type {Record<StepName, import("./step.js").Step>} */
-const STEPS = { team, hours, email, chat, import: importing };
+const STEPS = { email, team, hours, chat, import: importing };
 const REFRESH_MS = 5_000;
+const FORMING_PATIENCE_MS = 2_000;
+
+const needsSetup = () => !!connection.info.value?.needsSetup;
+
+async function finishAndLeave() {
+  await finishSetup();
+  navigate(homePath(), { replace: true });
+}
 
 async function loadProgress() {
   const [routing, status] = await Promise.all([loadRouting(), connection.call("ClusterService/GetStatus", {})]);
   /** A step whose service does not answer must not hide the others. @param {StepName} name @returns {Promise<StepState>} */
   async function stateOf(name) {
-    const progress = await STEPS[name].progress(routing).catch((error) => {
+    const derived = STEPS[name].progress(routing).catch((error) => {
       if (!(error instanceof ApiError)) throw error;
       return { isDone: false };
     });
-    return { name, ...progress };
+    // While the cluster is forming, a call that needs a cell waits for it.
+    const late = isForming(status) ? [sleep(FORMING_PATIENCE_MS).then(() => ({ isDone: false }))] : [];
+    return { name, ...(await Promise.race([derived, ...late])) };
   }
   const sites = [...new Set(status.nodes.map((node) => node.site))].sort();
   return { sites, isServing: !isForming(status), steps: await Promise.all(STEP_NAMES.map(stateOf)) };
@@ -84,6 +98,8 @@ function Finished({ steps }) {
   const isReachable = steps.some(({ name, isDone }) => isDone && (name === "email" || name === "chat"));
   return html`<header><h2 tabindex="-1">${t("setupFinished")}</h2>
       <p class="soft">${t(isReachable ? "setupFinishedText" : "setupUnreachableText")}</p></header>
+    ${needsSetup() && html`<p class="soft">${t("setupStays")}</p>`}
+    <${AddressWarning} />
     <div class="row">
       <a class="btn primary" href="/inbox">${t("openInbox")}</a><a class="btn" href="/settings/channels">${t("allSettings")}</a>
     </div>`;
@@ -98,9 +114,13 @@ function Checklist({ progress: { steps, sites, isServing }, place, reload }) {
     const next = candidates.find(({ isDone }) => !isDone);
     return next ? stepPath(next.name) : "/settings/start/done";
   }
+  const isComplete = steps.every(({ name, isDone }) => isDone || STEPS[name].isOptional);
   useEffect(() => {
-    if (!current && place !== "done") navigate(pathOfNext(steps), { replace: true });
-  }, [place]);
+    const hasPlace = !!current || place === "done";
+    // An admin who arrives at a list that was completed on other pages has nothing to do here.
+    if (isComplete && needsSetup()) (hasPlace ? finishSetup() : finishAndLeave()).catch(toastError);
+    else if (!hasPlace) navigate(pathOfNext(steps), { replace: true });
+  }, [place, isComplete]);
   useChange(place, () => pane.current?.querySelector("h2")?.focus());
   function onDone() {
     reload();
@@ -132,6 +152,7 @@ export function GetStarted({ record }) {
     <header class="bar">
       <a class="link" href="/settings/channels">${app("settings")}</a><span class="muted row">${icon("chevron-right", "s")}</span>
       <h1 class="clip" tabindex="-1">${t("getStarted")}</h1>
+      ${needsSetup() && html`<button type="button" class="btn ghost end" onClick=${() => finishAndLeave().catch(toastError)}>${t("dismissSetup")}</button>`}
     </header>
     <${ErrorBanner} error=${query.data && query.error} />
     ${whenLoaded(query, (progress) => html`<${Checklist} progress=${progress} place=${record} reload=${query.reload} />`)}

@@ -10,8 +10,7 @@ import { icon } from "../components/icon.js";
 import { badge } from "../components/list.js";
 import { Page, Panel } from "../components/page.js";
 import { toast, toastError } from "../components/toast.js";
-import { signature } from "../inbox/catalog.js";
-import { editSignature } from "../inbox/composer/envelope.js";
+import { editSignature, refreshSignatures } from "../inbox/composer/signature.js";
 import { t as inbox } from "../inbox/messages.js";
 import { askForAbsence } from "../inbox/ticket/absence.js";
 import { t as tickets } from "../inbox/ticket/messages.js";
@@ -99,7 +98,7 @@ function DesktopNotifications() {
 }
 
 async function openSignature() {
-  signature.value = (await connection.call("TicketService/GetSignature", {})).text;
+  await refreshSignatures();
   editSignature();
 }
 
@@ -112,7 +111,6 @@ export function Preferences() {
     <//>
     <${Panel} title=${app("inbox")} text=${t("thisBrowser")}>
       <${Switch} label=${t("sound")} setting=${preferences.sound} />
-      <${Switch} label=${t("shortcuts")} setting=${preferences.shortcuts} />
       <${DesktopNotifications} />
     <//>
     <${Panel} title=${inbox("signature")}>

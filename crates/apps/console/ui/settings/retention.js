@@ -20,7 +20,6 @@ const PURGE_POLL_MS = 5000;
 /** Returns each period's field in the API, its name, and when it starts. */
 function classes() {
   return [
-    { key: "transcriptDays", title: t("retainTranscripts"), text: t("retainTranscriptsText") },
     { key: "ticketDays", title: t("retainTickets"), text: t("retainTicketsText") },
     { key: "profileDays", title: t("retainProfiles"), text: t("retainProfilesText") },
     { key: "fileDays", title: t("retainFiles"), text: t("retainFilesText") },
@@ -101,7 +100,7 @@ function RetentionForm({ initial }) {
   return html`<${PageForm} groups=${groups} draft=${draft} submitLabel=${common("save")} onSubmit=${submit} />`;
 }
 
-/** Says whether erased customers' data is still on a disk, and on which nodes. */
+/** Says whether erased or redacted data is still on a disk, and on which nodes. */
 function PurgeStatus() {
   const { data, reload } = useQuery(() => connection.call("RetentionService/GetPurgeStatus", {}), [], PURGE_POLL_MS);
   if (!data || !Number(data.dueWallMs)) return null;

@@ -1,191 +1,141 @@
-// The sections of the settings screen, in their groups.
+// The pages of the settings screen, in their groups. Each is about one task.
 
 import { t as app } from "../app/messages.js";
-import { t as assist } from "../assist/messages.js";
 import { Models } from "../assist/settings.js";
-import { RegionSettings } from "../regions/settings.js";
-import { SurveySettings } from "../surveys/settings.js";
+import { html } from "../lib/preact.js";
+import { RegionList, RegionPage } from "../regions/settings.js";
 import { ApiKeys } from "./api-keys.js";
 import { Audit } from "./audit.js";
 import { Backups } from "./backups/index.js";
 import { t as backups } from "./backups/messages.js";
-import { Bots } from "./bots/index.js";
-import { t as bots } from "./bots/messages.js";
-import { Procedures } from "./bots/procedures.js";
+import { BotsLink } from "./bots/index.js";
+import { ProcedureEditor, ProcedureList } from "./bots/procedures.js";
 import { CannedReplies } from "./canned-replies.js";
 import { Attachments } from "./channels/attachments.js";
 import { Blocks } from "./channels/blocks.js";
-import { Callbacks } from "./channels/callbacks.js";
 import { Channels } from "./channels/channels.js";
 import { Crm } from "./channels/crm.js";
-import { Hotlines } from "./channels/hotlines.js";
 import { t as channels } from "./channels/messages.js";
 import { Company } from "./company.js";
-import { DataExport } from "./data-export/index.js";
-import { t as dataExport } from "./data-export/messages.js";
-import { DeskLists } from "./desk-lists.js";
+import { ConfigureDataExport, DataExport } from "./data-export/index.js";
 import { GetStarted } from "./get-started.js";
 import { OpeningHours } from "./hours/index.js";
-import { ImportAndExport } from "./import/index.js";
-import { t as importText } from "./import/messages.js";
+import { Download, Import } from "./import/index.js";
+import { t as importing } from "./import/messages.js";
 import { t } from "./messages.js";
 import { NotificationSettings } from "./notifications/index.js";
 import { t as notifications } from "./notifications/messages.js";
 import { t as people } from "./people/messages.js";
 import { Preferences } from "./preferences.js";
 import { Retention } from "./retention.js";
-import { Editor } from "./routing/editor.js";
-import { Entries } from "./routing/entries.js";
-import { History } from "./routing/history.js";
-import { IntakeRules } from "./routing/intake.js";
+import { EntryList, EntryPage, Queues } from "./routing/entries.js";
+import { Configuration } from "./routing/history.js";
+import { IntakeRule, IntakeRules } from "./routing/intake.js";
 import { t as routing } from "./routing/messages.js";
 import { SCHEMAS } from "./routing/schemas.js";
 import { Macros, Rules } from "./rules/index.js";
-import { t as rules } from "./rules/messages.js";
-import { ticketSections } from "./tickets/index.js";
-import { Users } from "./users.js";
+import { AccessAndLimits, Fields, SlaPolicies } from "./tickets/index.js";
+import { t as tickets } from "./tickets/messages.js";
+import { People, Person } from "./users.js";
 import { Phone } from "./voice/index.js";
 import { t as voice } from "./voice/messages.js";
-import { Webhooks } from "./webhooks.js";
+import { FailedDeliveries, WebhookList } from "./webhooks.js";
 
+/** A part of a page, at `/settings/PAGE/NAME`. `Record` fills the page for a further segment, or for `?new`.
+ * @typedef {{name: string, View: Function, Record?: Function}} Part */
 /**
  * @typedef {object} Section
- * @property {string} name The second segment of its path. The third one goes to `View` as `record`.
+ * @property {string} name The second segment of its path.
  * @property {string} title
  * @property {import("../components/icon.js").IconName} icon
- * @property {Function} View
- * @property {string} [keywords] Other words by which a search finds it.
+ * @property {Function | Part[]} content A whole page, which gets the third segment as `record`, or parts below each other.
  */
 /** @typedef {{title?: string, isPersonal?: boolean, sections: Section[]}} Group */
 
-/** Returns the section that edits a part of the routing configuration. @param {keyof typeof SCHEMAS} name @returns {Section} */
-function entries(name) {
-  const { texts, icon } = SCHEMAS[name];
-  return { name, title: routing(texts[0]), icon, View: Entries, keywords: routing(texts[1]) };
+/** @param {string} name @param {string} title @param {Section["icon"]} icon @param {Section["content"]} content @returns {Section} */
+const page = (name, title, icon, content) => ({ name, title, icon, content });
+
+/** @param {string} name @param {Function} View @param {Function} [Record] @returns {Part} */
+const part = (name, View, Record) => ({ name, View, Record });
+
+/** Returns the part that edits a section of the routing configuration. @param {keyof typeof SCHEMAS} name @param {string} path */
+function entries(name, path) {
+  const props = { schema: SCHEMAS[name], path };
+  return part(
+    name,
+    () => html`<${EntryList} ...${props} />`,
+    (/** @type {{record?: string}} */ { record }) => html`<${EntryPage} ...${props} name=${record} />`,
+  );
 }
+
+const PEOPLE = [
+  part("people", People, Person),
+  entries("skills", "/settings/users/skills"),
+  entries("languages", "/settings/users/languages"),
+];
+const SPAM = [part("blocks", Blocks), part("attachments", Attachments)];
+const RULES = [part("intake", IntakeRules, IntakeRule), part("tickets", Rules), part("macros", Macros)];
+const AI = [part("bots", BotsLink), part("procedures", ProcedureList, ProcedureEditor), part("models", Models)];
+const INTEGRATIONS = [part("keys", ApiKeys), part("webhooks", WebhookList, FailedDeliveries), part("crm", Crm)];
+const EXPORT = [part("download", Download), part("reports", DataExport, ConfigureDataExport)];
+const SITES = [entries("sites", "/settings/sites/sites"), part("regions", RegionList, RegionPage)];
 
 /** @returns {Group[]} */
 export function sectionGroups() {
   return [
-    { sections: [{ name: "start", title: t("getStarted"), icon: "zap", View: GetStarted, keywords: t("findStart") }] },
+    { sections: [page("start", t("getStarted"), "zap", GetStarted)] },
     {
       title: t("personal"),
       isPersonal: true,
       sections: [
-        {
-          name: "preferences",
-          title: app("preferences"),
-          icon: "sliders-horizontal",
-          View: Preferences,
-          keywords: t("findPreferences"),
-        },
-        {
-          name: "notifications",
-          title: notifications("title"),
-          icon: "bell",
-          View: NotificationSettings,
-          keywords: notifications("keywords"),
-        },
-        {
-          name: "replies",
-          title: t("cannedReplies"),
-          icon: "file-text",
-          View: CannedReplies,
-          keywords: t("findReplies"),
-        },
+        page("preferences", app("preferences"), "sliders-horizontal", Preferences),
+        page("notifications", notifications("title"), "bell", NotificationSettings),
+        page("replies", t("cannedReplies"), "file-text", CannedReplies),
       ],
     },
     {
       title: t("groupTeam"),
       sections: [
-        { name: "users", title: t("users"), icon: "users", View: Users, keywords: t("findPeople") },
-        { name: "company", title: people("companyTitle"), icon: "contact", View: Company },
-        entries("agents"),
-        entries("skills"),
-        entries("languages"),
+        page("users", t("users"), "users", PEOPLE),
+        page("company", people("companyTitle"), "contact", Company),
+        page("access", tickets("limits"), "lock", AccessAndLimits),
       ],
     },
     {
       title: t("groupChannels"),
       sections: [
-        { name: "channels", title: channels("channels"), icon: "plug", View: Channels, keywords: t("findChannels") },
-        { name: "phone", title: voice("title"), icon: "phone-call", View: Phone, keywords: voice("keywords") },
-        { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
-        { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
-        { name: "blocks", title: channels("blocks"), icon: "shield-alert", View: Blocks, keywords: t("findBlocks") },
-        {
-          name: "attachments",
-          title: channels("attachments"),
-          icon: "paperclip",
-          View: Attachments,
-          keywords: t("findAttachments"),
-        },
-        { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings, keywords: t("findSurveys") },
+        page("channels", channels("channels"), "plug", Channels),
+        page("phone", voice("title"), "phone-call", Phone),
+        page("hours", routing("hours"), "clock", OpeningHours),
+        page("spam", t("spamAndAttachments"), "shield-alert", SPAM),
       ],
     },
     {
-      title: routing("routing"),
+      title: tickets("tickets"),
       sections: [
-        { name: "hours", title: routing("hours"), icon: "clock", View: OpeningHours, keywords: t("findHours") },
-        { ...entries("queues"), keywords: t("findQueues") },
-        { name: "intake", title: routing("intake"), icon: "split", View: IntakeRules, keywords: t("findIntake") },
-        { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists, keywords: t("findDeskLists") },
-      ],
-    },
-    ticketSections(),
-    {
-      title: t("groupAutomation"),
-      sections: [
-        { name: "rules", title: rules("rules"), icon: "zap", View: Rules, keywords: rules("findRules") },
-        { name: "macros", title: rules("macros"), icon: "wand-sparkles", View: Macros },
-        { name: "bots", title: bots("bots"), icon: "bot", View: Bots, keywords: "MCP" },
-        {
-          name: "procedures",
-          title: bots("procedures"),
-          icon: "list-checks",
-          View: Procedures,
-          keywords: bots("findProcedures"),
-        },
-        { name: "models", title: assist("title"), icon: "sparkles", View: Models, keywords: t("findModels") },
-      ],
-    },
-    {
-      title: t("groupIntegrations"),
-      sections: [
-        { name: "keys", title: t("apiKeys"), icon: "key-round", View: ApiKeys },
-        { name: "webhooks", title: t("webhooks"), icon: "webhook", View: Webhooks },
-        { name: "crm", title: "CRM", icon: "database", View: Crm },
+        page("queues", routing("queues"), "inbox", Queues),
+        page("fields", tickets("fieldsTitle"), "list", Fields),
+        page("sla", tickets("slaTitle"), "timer", SlaPolicies),
+        page("rules", t("rulesAndMacros"), "wand-sparkles", RULES),
+        page("ai", t("botsAndAi"), "bot", AI),
       ],
     },
     {
       title: t("groupData"),
       sections: [
-        {
-          name: "import",
-          title: importText("title"),
-          icon: "arrow-right-left",
-          View: ImportAndExport,
-          keywords: importText("keywords"),
-        },
-        {
-          name: "data-export",
-          title: dataExport("title"),
-          icon: "download",
-          View: DataExport,
-          keywords: dataExport("keywords"),
-        },
-        { name: "backups", title: backups("backups"), icon: "package", View: Backups },
-        { name: "retention", title: t("retention"), icon: "trash-2", View: Retention, keywords: t("findRetention") },
-        { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
+        page("import", importing("title"), "upload", Import),
+        page("export", t("exportTitle"), "download", EXPORT),
+        page("backups", backups("backups"), "package", Backups),
+        page("retention", t("retention"), "trash-2", Retention),
+        page("audit", t("audit"), "scroll-text", Audit),
       ],
     },
     {
       title: t("groupAdvanced"),
       sections: [
-        entries("sites"),
-        { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
-        { name: "history", title: routing("history"), icon: "history", View: History, keywords: t("findHistory") },
-        { name: "editor", title: routing("editor"), icon: "code", View: Editor, keywords: "TOML" },
+        page("integrations", t("integrations"), "webhook", INTEGRATIONS),
+        page("sites", t("sitesAndRegions"), "globe", SITES),
+        page("configuration", routing("configuration"), "history", Configuration),
       ],
     },
   ];

@@ -15,11 +15,12 @@ import { t } from "./messages.js";
  * @typedef {object} Step
  * @property {(routing: Routing) => Promise<Progress>} progress Derives the progress from what is stored.
  * @property {(props: StepProps) => Children} View
+ * @property {boolean} [isOptional] True if the setup is complete without it.
  */
 /** @typedef {keyof typeof ADVANCED} StepName */
 
-/** The steps in their order, each with the section that has all of its settings. */
-const ADVANCED = { team: "users", hours: "hours", email: "channels", chat: "channels", import: "import" };
+/** The steps in their order, each with the page that has all of its settings. Email is first, because it sends the invitations. */
+const ADVANCED = { email: "channels", team: "users", hours: "hours", chat: "channels", import: "import" };
 export const STEP_NAMES = /** @type {StepName[]} */ (Object.keys(ADVANCED));
 
 /** @param {StepName} name */
@@ -51,9 +52,9 @@ export function Part({ title, action, children }) {
 /**
  * A card of parts above a footer. It is a form only if it has `onSubmit`. `actions` precede the submit button.
  * @param {{submitLabel?: string, onSubmit?: () => Promise<unknown>, disabled?: boolean, aside?: Children,
- *   actions?: Children, children: Children}} props
+ *   actions?: Children, hasChanges?: boolean, children: Children}} props
  */
-export function StepForm({ submitLabel, onSubmit, disabled, aside, actions, children }) {
+export function StepForm({ submitLabel, onSubmit, disabled, aside, actions, hasChanges, children }) {
   const action = useAction();
   /** @param {SubmitEvent} event */
   function submit(event) {
@@ -62,7 +63,9 @@ export function StepForm({ submitLabel, onSubmit, disabled, aside, actions, chil
     event.preventDefault();
     if (onSubmit && !disabled) void action.run(onSubmit);
   }
-  return html`<${onSubmit ? "form" : "div"} class="step" onSubmit=${submit}>
+  // On the Get started page, leaving a step is the way to skip it.
+  const isUnsaved = hasChanges && !action.busy && !isInSetup();
+  return html`<${onSubmit ? "form" : "div"} class="step" data-unsaved=${isUnsaved ? "" : undefined} onSubmit=${submit}>
     <div class="step-body">
       <div class="card">${children}</div>
       ${aside && html`<div class="step-aside">${aside}</div>`}

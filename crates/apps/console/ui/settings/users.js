@@ -2,94 +2,35 @@
 
 import { t as app } from "../app/messages.js";
 import { navigate } from "../app/router.js";
-import { me, startSession } from "../app/session.js";
 import { field, valueAt } from "../components/draft.js";
 import { confirmAction, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
-import { AddButton, Page } from "../components/page.js";
-import { whenLoaded } from "../components/states.js";
+import { AddButton, Page, PageSection } from "../components/page.js";
+import { Empty, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast, toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { queueName, siteName } from "../lib/names.js";
+import { agentName, queueName, siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { ROLES, agentField, answers, chosenQueuesOf, optionsOf, queuesOf, workFields } from "./people/fields.js";
-import { blankInvitation, loadUsers, nameOf, sendLink, showInviteForm, statusBadge } from "./people/invite.js";
+import { PEOPLE_PATH, ROLES, optionsOf, personPath, queuesOf } from "./people/fields.js";
+import { loadUndelivered, loadUsers, nameOf, sendLink, showInviteForm, statusBadge } from "./people/invite.js";
 import { t as people } from "./people/messages.js";
+import { PersonForm } from "./people/person.js";
 import { loadMailboxes, staffMailButton, staffMailWarning } from "./people/staff-mail.js";
 import { loadRouting } from "./routing/config.js";
+import { EntryPage, removeEntry, summarize } from "./routing/entries.js";
+import { t as routingText } from "./routing/messages.js";
+import { SCHEMAS } from "./routing/schemas.js";
 
-/** @typedef {Pick<auth.User, "name" | "role" | "agent" | "sites" | "queues">} Rights */
 /** @typedef {{users: auth.User[], config: unknown}} Data */
+/** An agent of the routing configuration can be without a user. @typedef {{user?: auth.User, agent: string}} Row */
 
-/** Drops the limits of a role that cannot have any. @param {Rights} rights */
-function limitsOf({ role, sites, queues }) {
-  return role === "ROLE_SUPERVISOR" ? { sites, queues } : {};
-}
-
-/** A change applies to existing tokens, so the user's own change needs no new sign-in. @param {string} name */
-async function refreshIfOwn(name) {
-  if (name === me().name)
-    startSession({ token: connection.token, ...(await connection.call("AuthService/GetIdentity", {})) });
-}
-
-/** Replaces a user's role, agent and limits. @param {Rights} rights */
-export async function setRights(rights) {
-  const { name, role, agent } = rights;
-  await connection.call("UserService/UpdateUser", { requestId: newId(), name, role, agent, ...limitsOf(rights) });
-  await refreshIfOwn(name);
-}
-
-/** @param {unknown} config */
-function limitFields(config) {
-  const when = (/** @type {unknown} */ values) => valueAt(values, ["role"]) === "ROLE_SUPERVISOR";
-  return [
-    field("sites", t("siteLimit"), { kind: "checks", options: optionsOf(config, "site"), when }),
-    field("queues", t("queueLimit"), {
-      kind: "checks",
-      hint: t("limitHint"),
-      options: optionsOf(config, "queue"),
-      when,
-    }),
-  ];
-}
-
-/** @param {auth.User} user @param {Data} data @param {() => void} done */
-function editPerson(user, { users, config }, done) {
-  const served = chosenQueuesOf(config, user.agent);
-  const site = String(valueAt(config, ["agent", user.agent, "site"]) ?? blankInvitation(config).site);
-  showForm({
-    title: nameOf(user),
-    initial: { ...user, answers: !!user.agent, served, site },
-    fields: [
-      field("displayName", app("displayName"), { attributes: { required: !!user.displayName } }),
-      field("email", people("email"), { attributes: { required: !!user.email, type: "email" } }),
-      ...workFields(config),
-      ...limitFields(config),
-      agentField(config, users, user.agent),
-    ],
-    async submit(values) {
-      const changesAgent = answers(values) && !!values.agent && values.agent !== user.agent;
-      // An agent that the person takes over keeps its own queues and site.
-      const work = changesAgent
-        ? { agent: values.agent }
-        : {
-            site: values.site,
-            joinQueues: values.served.filter((queue) => !served.includes(queue)),
-            leaveQueues: served.filter((queue) => !values.served.includes(queue)),
-          };
-      const { name, displayName, email, role } = values;
-      const request = { requestId: newId(), name, displayName, email, role, answers: answers(values) };
-      await connection.call("UserService/UpdateUser", { ...request, ...limitsOf(values), ...work });
-      await refreshIfOwn(name);
-      done();
-    },
-  });
-}
+/** Starts the record of an agent without a user, in a path. */
+const AGENT = "agent:";
 
 /**
  * @param {auth.User} user @param {Data} data @param {() => void} reload
@@ -129,10 +70,7 @@ function userActions(user, data, reload) {
       hasAgent && { label: common("remove"), icon: "trash-2", onSelect: remove },
     ];
   }
-  const openSkills = () => navigate(`/settings/agents/${encodeURIComponent(user.agent)}`);
   return [
-    { label: people("edit"), icon: "pencil", onSelect: () => editPerson(user, data, done) },
-    hasAgent && { label: people("skills"), icon: "star", onSelect: openSkills },
     !user.sso && {
       label: people(user.pending ? "resend" : "resetPassword"),
       icon: user.pending ? "mail" : "key-round",
@@ -141,17 +79,6 @@ function userActions(user, data, reload) {
     user.totp && { label: t("resetTotp"), icon: "smartphone", onSelect: resetTotp },
     { label: common("remove"), icon: "trash-2", onSelect: remove },
   ];
-}
-
-/**
- * The page also works without this list, which needs every cell.
- * @returns {Promise<channels.UndeliveredStaffMail[]>}
- */
-function loadUndelivered() {
-  return connection.call("MailboxService/ListUndeliveredStaffMail", {}).then(
-    ({ mails }) => mails,
-    () => [],
-  );
 }
 
 /**
@@ -207,7 +134,55 @@ function editPolicy({ secondFactorRoles, revision }) {
   });
 }
 
-export function Users() {
+/** @param {Data} data @returns {Row[]} */
+function rowsOf({ users, config }) {
+  const rows = users.map((user) => ({ user, agent: user.agent }));
+  const taken = new Set(rows.map(({ agent }) => agent));
+  const others = optionsOf(config, "agent").flatMap(([agent]) => (taken.has(agent) ? [] : [{ agent }]));
+  return [...rows.filter(({ user }) => !user.disabled), ...others, ...rows.filter(({ user }) => user.disabled)];
+}
+
+/** @param {Row} row */
+const rowPath = ({ user, agent }) => personPath(user ? user.name : AGENT + agent);
+
+/** @param {Row} row @param {Data} data @param {() => void} reload @returns {ReturnType<typeof userActions>} */
+function rowActions(row, data, reload) {
+  const { user, agent } = row;
+  /** @type {import("../components/menu.js").MenuItem} */
+  const edit = { label: people("edit"), icon: "pencil", onSelect: () => navigate(rowPath(row)) };
+  if (user) return [!user.disabled && edit, ...userActions(user, data, reload)];
+  return [
+    edit,
+    { label: people("invite"), icon: "user-plus", onSelect: () => showInviteForm(data, reload, undefined, agent) },
+    { label: common("remove"), icon: "trash-2", onSelect: () => removeEntry("agent", agent, agentName(agent), reload) },
+  ];
+}
+
+/** @param {Data & {undelivered: channels.UndeliveredStaffMail[]}} data @param {() => void} reload */
+function peopleList(data, reload) {
+  const { config, undelivered } = data;
+  /** @param {Row} row */
+  const statusOf = ({ user }) =>
+    user ? [status(user, config, reload), deliveryProblem(user, undelivered)] : badge(people("noAccount"));
+  return list({
+    label: t("users"),
+    rows: rowsOf(data),
+    name: ({ user, agent }) => (user ? user.email || user.name : agentName(agent)),
+    href: rowPath,
+    columns: [
+      [people("name"), ({ user, agent }) => (user ? nameOf(user) : agentName(agent))],
+      [people("signsInAs"), ({ user }) => user?.email || user?.name || ""],
+      [people("role"), ({ user }) => (user ? roleText(user) : app("ROLE_AGENT"))],
+      [people("queues"), ({ agent }) => queuesOf(config, agent).map(queueName).join(", ")],
+      [routingText("skills"), ({ agent }) => summarize(config, valueAt(config, ["agent", agent, "skills"]), "skills")],
+      [t("status"), statusOf],
+    ],
+    actions: (row) => rowActions(row, data, reload),
+    empty: { icon: "users", title: t("nothingYet") },
+  });
+}
+
+export function People() {
   const query = useQuery(async () => {
     const [users, { config }, undelivered, mailboxes] = await Promise.all([
       loadUsers(),
@@ -215,33 +190,47 @@ export function Users() {
       loadUndelivered(),
       loadMailboxes(),
     ]);
-    const sorted = users.toSorted((one, other) => Number(one.disabled) - Number(other.disabled));
-    return { users: sorted, config, undelivered, mailboxes };
+    return { users, config, undelivered, mailboxes };
   }, []);
   const openPolicy = () => connection.call("UserService/GetSignInPolicy", {}).then(editPolicy, toastError);
   const { data } = query;
   const add =
     data &&
-    html`<button type="button" class="btn" onClick=${openPolicy}>${icon("shield-check")}${t("requireTotp")}</button>
+    html`<a class="btn" href="/settings/users/skills">${icon("star")}${routingText("skills")}</a>
+      <button type="button" class="btn" onClick=${openPolicy}>${icon("shield-check")}${t("requireTotp")}</button>
       ${staffMailButton(data.mailboxes, query.reload)}
       <${AddButton} label=${people("invitePeople")} onClick=${() => showInviteForm(data, query.reload)} />`;
-  return html`<${Page} title=${t("users")} text=${t("usersText")} actions=${add}>
+  return html`<${PageSection} title=${people("yourTeam")} text=${t("usersText")} actions=${add}>
     ${data && staffMailWarning(data.mailboxes)}
-    ${whenLoaded(query, ({ users, config, undelivered }) =>
-      list({
-        label: t("users"),
-        rows: users,
-        name: (user) => user.email || user.name,
-        columns: [
-          [people("name"), nameOf],
-          [people("signsInAs"), (user) => user.email || user.name],
-          [people("role"), (user) => roleText(user)],
-          [people("queues"), (user) => queuesOf(config, user.agent).map(queueName).join(", ")],
-          [t("status"), (user) => [status(user, config, query.reload), deliveryProblem(user, undelivered)]],
-        ],
-        actions: (user) => userActions(user, { users, config }, query.reload),
-        empty: { icon: "users", title: t("nothingYet") },
-      }),
-    )}
+    ${whenLoaded(query, (loaded) => peopleList(loaded, query.reload))}
   <//>`;
+}
+
+/** @param {{name: string}} props */
+function UserPage({ name }) {
+  const query = useQuery(() => Promise.all([loadUsers(), loadRouting()]), []);
+  const [users = [], routing] = query.data ?? [];
+  const user = users.find((other) => other.name === name) ?? users.find((other) => other.agent === name);
+  const buttons = (user ? userActions(user, { users, config: routing?.config }, query.reload) : []).map(
+    (action) =>
+      action &&
+      html`<button type="button" class="btn" onClick=${action.onSelect}>${action.icon && icon(action.icon)}${action.label}</button>`,
+  );
+  /** @param {NonNullable<typeof query.data>} loaded */
+  function content([, loaded]) {
+    if (!user) return html`<${Empty} icon="search" tone="neutral" title=${routingText("notFound")} />`;
+    if (user.disabled)
+      return html`<${Empty} icon="user" tone="neutral" title=${people(user.imported ? "imported" : "removed")} />`;
+    return html`<${PersonForm} user=${user} users=${users} routing=${loaded} onSaved=${() => navigate(PEOPLE_PATH)} />`;
+  }
+  return html`<${Page} title=${nameOf(user) || t("users")} parent=${{ href: PEOPLE_PATH, title: t("users") }} actions=${buttons}>
+    ${whenLoaded(query, content)}
+  <//>`;
+}
+
+/** @param {{record?: string}} props */
+export function Person({ record = "" }) {
+  return record.startsWith(AGENT)
+    ? html`<${EntryPage} schema=${SCHEMAS.agents} path=${PEOPLE_PATH} name=${record.slice(AGENT.length)} />`
+    : html`<${UserPage} name=${record} />`;
 }

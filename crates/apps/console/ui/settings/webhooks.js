@@ -6,7 +6,7 @@ import { confirmAction, showForm, showSecret } from "../components/form-dialogs.
 import { icon } from "../components/icon.js";
 import { badge, list, usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
-import { AddButton, Page } from "../components/page.js";
+import { AddButton, Page, PageSection } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
@@ -18,7 +18,7 @@ import { LIMITS } from "../lib/server.js";
 import { EventTypes } from "./event-types.js";
 import { t } from "./messages.js";
 
-const PATH = "/settings/webhooks";
+const PATH = "/settings/integrations/webhooks";
 const REFRESH_MS = 10_000;
 const FILTERS_MAX = LIMITS["webhooks.AddWebhookRequest.event_types.items"];
 
@@ -61,7 +61,7 @@ async function sendTest(webhookId) {
 /** @param {webhooks.DeliveryCount | undefined} deliveries */
 const countText = (deliveries) => number(deliveries?.count) + (deliveries?.more ? "+" : "");
 
-function WebhookList() {
+export function WebhookList() {
   const query = useQuery((signal) => connection.call("WebhookService/ListWebhooks", {}, { signal }), [], REFRESH_MS);
   /** @param {webhooks.Webhook} webhook */
   const remove = ({ webhookId, origin }) =>
@@ -69,7 +69,7 @@ function WebhookList() {
       connection.call("WebhookService/RemoveWebhook", { requestId: newId(), webhookId }).then(query.reload),
     );
   const add = html`<${AddButton} label=${t("addWebhook")} onClick=${() => addWebhook(query.reload)} />`;
-  return html`<${Page} title=${t("webhooks")} text=${t("webhooksText")} actions=${add}>
+  return html`<${PageSection} title=${t("webhooks")} text=${t("webhooksText")} actions=${add}>
     ${whenLoaded(
       query,
       ({ webhooks, missingCells }) =>
@@ -104,8 +104,8 @@ function WebhookList() {
   <//>`;
 }
 
-/** @param {{webhookId: string}} props */
-function FailedDeliveries({ webhookId }) {
+/** @param {{record?: string}} props */
+export function FailedDeliveries({ record: webhookId = "" }) {
   const { query, footer, allRows } = usePages(
     (pageToken, signal) => connection.call("WebhookService/ListFailedDeliveries", { webhookId, pageToken }, { signal }),
     (page) => page.deliveries,
@@ -148,9 +148,4 @@ function FailedDeliveries({ webhookId }) {
         })}`,
     )}
   <//>`;
-}
-
-/** @param {{record?: string}} props */
-export function Webhooks({ record }) {
-  return record ? html`<${FailedDeliveries} webhookId=${record} />` : html`<${WebhookList} />`;
 }

@@ -1,5 +1,6 @@
 // The form of a website's chat, which is also the step "Add chat to your site".
 
+import { AddressWarning } from "../cluster/address-warning.js";
 import { field, valueAt } from "../components/draft.js";
 import { Controls } from "../components/form-controls.js";
 import { Copyable } from "../components/form-dialogs.js";
@@ -150,6 +151,7 @@ function EmbedPart({ account }) {
   const code = useQuery(load, [account, publicUrl, endpoints]);
   return html`<${Part} title=${t("embed")} action=${html`<${TryWidgetLink} account=${account} />`}>
     <p class="muted">${t("embedText")}</p>
+    <${AddressWarning} />
     ${whenLoaded(
       code,
       ({ html: text, contentSecurityPolicy }) => html`<${Copyable} label=${t("embedCode")} text=${text} />
@@ -206,7 +208,8 @@ function Editor({ account, initial, onDone, onContinue }) {
   const appearance = cleanAppearance(draft.values.appearance);
   const named = { ...appearance, fields: appearance.fields?.filter((question) => question.label) };
   const preview = html`<${Part} title=${t("preview")}><${WidgetPreview} appearance=${named} language=${language} /><//>`;
-  return html`<${StepForm} submitLabel=${label} onSubmit=${onSubmit} disabled=${isSaved && !onContinue} aside=${preview}>
+  return html`<${StepForm} submitLabel=${label} onSubmit=${onSubmit} disabled=${isSaved && !onContinue}
+    hasChanges=${draft.changes.length > 0} aside=${preview}>
     ${isOn && id.current && html`<${EmbedPart} account=${id.current} />`}
     <${Part} title=${t("look")}><div class="pair"><${Controls} fields=${fields.look} draft=${draft} /></div><//>
     <${Part} title=${t("site")}>

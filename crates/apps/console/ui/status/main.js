@@ -28,6 +28,8 @@ async function loadStatus(signal) {
   };
 }
 
+const title = () => [connection.info.value?.companyName, t("title")].filter(Boolean).join(" · ");
+
 function LanguageMenu() {
   /** @param {{currentTarget: HTMLSelectElement}} event */
   function choose({ currentTarget: { value } }) {
@@ -72,7 +74,7 @@ function StatusPage() {
   const [tone, symbol, text] = overall(data?.open, isStale);
   const checked = data && t("checked", { time: time(data.wallMs, { timeZoneName: "short" }) });
   return html`<main class="status-page">
-    <header class="row"><h1 class="grow">${t("title")}</h1><${LanguageMenu} /></header>
+    <header class="row"><h1 class="grow">${title()}</h1><${LanguageMenu} /></header>
     ${
       data || isStale
         ? html`<div class="card overall">
@@ -100,7 +102,7 @@ function StatusPage() {
 
 await startTranslation(["customer", "components"], () => [chosenLanguage.value, ...navigator.languages]);
 effect(() => {
-  document.title = t("title");
+  document.title = title();
 });
 // This learns the other sites' addresses, to which the page moves if its own site fails.
 void connection.start();

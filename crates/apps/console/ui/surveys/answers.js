@@ -44,7 +44,7 @@ function Answer({ survey }) {
     <div>
       <p class="row">
         <b class="clip">${plain(customerName || t("customer"))}</b>
-        <a class="link sm" href="/${aboutTicket ? "inbox/all" : "conversations"}/${surveyId}">${aboutTicket ? t("ticket", { id: surveyId }) : common("openConversation")}</a>
+        ${survey.sample ? html`<span class="badge outline">${common("sampleData")}</span>` : html`<a class="link sm" href="/inbox/all/${surveyId}">${aboutTicket ? t("ticket", { id: surveyId }) : common("openConversation")}</a>`}
         <time class="end muted sm">${dateTime(answeredWallMs)}</time>
       </p>
       <p class="clip muted sm">${plain([agentName, queueName(queue), accountName(account)].filter(Boolean).join(" · "))}</p>

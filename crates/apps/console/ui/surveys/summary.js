@@ -2,7 +2,7 @@
 
 import { MeasureLink } from "../components/measure-link.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { HISTORY_CALL, connection } from "../lib/connection.js";
+import { connection } from "../lib/connection.js";
 import { UNKNOWN, number, percent } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
@@ -50,16 +50,6 @@ function Question({ title, summary }) {
   </section>`;
 }
 
-/** Explains why the reports have another CSAT while they include sample history. @param {{filter: () => Input<surveys.SurveyFilter>}} props */
-function SampleNotice({ filter }) {
-  const query = { fromWallMs: filter().fromWallMs, measures: ["csat"] };
-  const report = useQuery(
-    (signal) => connection.call("ReportService/RunReport", { query }, { ...HISTORY_CALL, signal }),
-    [],
-  );
-  return report.data?.hasSample ? html`<p class="banner neutral">${t("withoutSample")}</p>` : null;
-}
-
 /** @param {{filter: () => Input<surveys.SurveyFilter>}} props */
 export function Summary({ filter }) {
   const query = useQuery(
@@ -71,7 +61,6 @@ export function Summary({ filter }) {
     query,
     (found) => html`<${PartialBanner} cells=${found.missingCells} />
       ${found.truncated && html`<p class="banner warn" role="status">${t("truncated")}</p>`}
-      <${SampleNotice} filter=${filter} />
       <div class="questions">
         <${Csat} summary=${found.score} />
         ${QUESTIONS.map((name) => html`<${Question} key=${name} title=${t(name)} summary=${found[name]} />`)}

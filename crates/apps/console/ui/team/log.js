@@ -27,7 +27,7 @@ function linkConversations(text) {
   if (!hasRole("ROLE_SUPERVISOR")) return text;
   return text
     .split(CONVERSATION_ID)
-    .map((part, at) => (at % 2 ? html`<a href="/conversations/${part}">${part}</a>` : part));
+    .map((part, at) => (at % 2 ? html`<a href="/inbox/all/${part}">${part}</a>` : part));
 }
 
 /** @param {{name: string, note: import("../lib/preact.js").Children, text: string, hasHeading: boolean, children?: import("../lib/preact.js").Children}} props */

@@ -1,6 +1,7 @@
 // The agents: how many are in each state, and a filtered list with the supervisor's actions.
 
 import { navigate, route, setQuery } from "../app/router.js";
+import { chatLoad } from "../components/chat-load.js";
 import { ExportButton, toSheet } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
@@ -81,9 +82,9 @@ function StateBar({ agents }) {
 /** @param {{agent: api.AgentSummary, isOnCall: boolean, reasons: desk.Choice[], onAction: (action: Action) => void}} props */
 function Row({ agent, isOnCall, reasons, onAction }) {
   const [state, name] = [stateOf(agent), nameOf(agent)];
-  const link = `/conversations?agent=${encodeURIComponent(agent.agent)}`;
+  const link = `/inbox/live?agent=${encodeURIComponent(agent.agent)}`;
   const share = Math.min(100, Math.round((100 * agent.usedUnits) / Math.max(1, agent.capacity)));
-  const load = t("loadShare", { share: number(share / 100, { style: "percent" }) });
+  const load = chatLoad(agent);
   const isSignedIn = state !== "offline";
   /** @type {import("../components/menu.js").MenuItems} */
   const items = [
@@ -112,7 +113,7 @@ function Row({ agent, isOnCall, reasons, onAction }) {
     <td class="n">
       <a class="link conversation-count" href=${link} title=${t("viewConversations")}>${number(agent.conversations)}</a>
     </td>
-    <td><span class="meter blue load" role="img" aria-label=${load} title=${load} style=${{ "--value": `${share}%` }} /></td>
+    <td><span class="row"><span class="meter blue load" style=${{ "--value": `${share}%` }} /><span class="muted num clip">${load}</span></span></td>
     <td class="action"><${Menu} class="btn small square ghost" label=${t("agentActions", { name })} items=${items}>${icon("ellipsis")}<//></td>
   </tr>`;
 }
@@ -171,7 +172,7 @@ function agentSheet(rows, missingCells) {
       [t("team"), (agent) => teamName(agent.team)],
       [t("state"), (agent) => t(stateOf(agent))],
       [t("conversations"), (agent) => number(agent.conversations)],
-      [t("load"), (agent) => number(agent.usedUnits / Math.max(1, agent.capacity), { style: "percent" })],
+      [t("load"), chatLoad],
     ],
     { rows, missingCells },
   );

@@ -4,7 +4,7 @@ import { route } from "../app/router.js";
 import { me } from "../app/session.js";
 import { isRecovering } from "../cluster/health.js";
 import { toastError } from "../components/toast.js";
-import { isActiveCall } from "../conversations/summary.js";
+import { isActiveCall } from "../inbox/conversation/summary.js";
 import { listCalls } from "../inbox/voice/cards.js";
 import { isLive } from "../inbox/voice/model.js";
 import { isPhoneLine, softphone } from "../inbox/voice/softphone.js";
@@ -17,6 +17,7 @@ const AGENTS_INTERVAL_MS = 3_000;
 const CALLS_INTERVAL_MS = 5_000;
 /** How many callbacks and voicemails are checked for a call, which takes a request each. */
 const CALLBACKS_MAX = 50;
+const BACKLOG_INTERVAL_MS = 5_000;
 const TREND_INTERVAL_MS = 15_000;
 const REOPEN_MS = 10_000;
 
@@ -44,6 +45,15 @@ export const isLimited = () => me().sites.length + me().queues.length > 0;
 /** The figures and alerts. */
 export function useBoard() {
   return useQuery((signal) => connection.call("WallboardService/GetWallboard", {}, { signal }), [], LIVE_INTERVAL_MS);
+}
+
+/** The figures of the tickets. @param {Scope} scope */
+export function useBacklog(scope) {
+  return useQuery(
+    (signal) => connection.call("TicketService/GetTicketBacklog", scope, { signal }),
+    [scope],
+    BACKLOG_INTERVAL_MS,
+  );
 }
 
 /** The channel accounts and their health. */

@@ -6,8 +6,9 @@ import { connection } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { Agents } from "./agents.js";
 import { Alerts } from "./alerts.js";
+import { Backlog } from "./backlog.js";
 import { ChannelRow, outageAlerts } from "./channels.js";
-import { currentPeriod, currentScope, useBoard, useChannels, useStats, useTrend } from "./data.js";
+import { currentPeriod, currentScope, useBacklog, useBoard, useChannels, useStats, useTrend } from "./data.js";
 import { figuresOf } from "./metrics.js";
 import { Queues } from "./queues.js";
 import { OutageBanners, Sites } from "./sites.js";
@@ -31,16 +32,17 @@ function tileData({ site, queue }, board, stats) {
   };
 }
 
-/** @param {{board: wallboard.GetWallboardResponse, stats?: api.RealtimeStats}} props */
-function Banners({ board, stats }) {
+/** @param {{board: wallboard.GetWallboardResponse, stats?: api.RealtimeStats, backlog?: tickets.GetTicketBacklogResponse}} props */
+function Banners({ board, stats, backlog }) {
   return html`<${OutageBanners} sites=${stats?.sites ?? []} board=${board} />
-    <${PartialBanner} cells=${[...board.missingCells, ...board.missingSites]} />`;
+    <${PartialBanner} cells=${[...new Set([...board.missingCells, ...(backlog?.missingCells ?? []), ...board.missingSites])]} />`;
 }
 
 export function Screen() {
   const scope = currentScope();
   const [query, stats, trend, zoom] = [useBoard(), useStats(), useTrend(scope, currentPeriod()), useWallZoom()];
   const [channels, incidents] = [useChannels(), useActiveIncidents()];
+  const backlog = useBacklog(scope);
   const outages = outageAlerts(channels.data?.channels, incidents.data);
   const [dialog, setDialog] = useState(/** @type {"trend" | "thresholds" | undefined} */ (undefined));
   const board = query.data;
@@ -49,8 +51,11 @@ export function Screen() {
   return html`<main class="page wallboard ${zoom ? "wall" : ""}" style=${{ zoom: String(zoom ?? 1) }}>
     <${Toolbar} board=${board} isStale=${isStale} onTrendTable=${() => setDialog("trend")} />
     <div class="content">
-      ${board && html`<${ErrorBanner} error=${query.error ?? trend.error ?? channels.error ?? incidents.error} /><${Banners} board=${board} stats=${stats} />`}
-      <${ChannelRow} channels=${channels.data?.channels} isStale=${isStale || !!channels.error} />
+      ${board && html`<${ErrorBanner} error=${query.error ?? backlog.error ?? trend.error ?? channels.error ?? incidents.error} /><${Banners} board=${board} stats=${stats} backlog=${backlog.data} />`}
+      <div class="strips">
+        <${Backlog} backlog=${backlog.data?.backlog} scope=${scope} isStale=${isStale || !!backlog.error} />
+        <${ChannelRow} channels=${channels.data?.channels} isStale=${isStale || !!channels.error} />
+      </div>
       <div class="panels ${isStale ? "stale" : ""}">
         <div class="headline">${whenLoaded(query, (data) => html`<${Tiles} ...${tileData(scope, data, stats)} trend=${trend.data} />`)}</div>
         <${Sites} sites=${stats?.sites} board=${board} />

@@ -68,7 +68,7 @@ function worstFirst(views, board) {
 }
 
 /** @param {string} queue */
-export const queueLink = (queue) => `/conversations?queue=${encodeURIComponent(queue)}`;
+export const queueLink = (queue) => `/inbox/live?queue=${encodeURIComponent(queue)}`;
 
 /** @param {QueueRow} row */
 function serviceLevel({ view, figures, alerts }) {

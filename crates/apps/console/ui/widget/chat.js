@@ -134,11 +134,11 @@ export function Chat({ session, onBack, onRestart }) {
   const [confirmingId, setConfirmingId] = useState("");
   const scroller = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => {
-    const markRead = () => document.hidden || conversation.markRead();
+    const markRead = () => document.hidden || conversation.isScrolledUp.value || conversation.markRead();
     markRead();
     document.addEventListener("visibilitychange", markRead);
     return () => document.removeEventListener("visibilitychange", markRead);
-  }, [conversation.items.value, conversation.shared.value]);
+  }, [conversation.items.value, conversation.shared.value, conversation.isScrolledUp.value]);
   function restart() {
     onRestart?.();
     conversation.select("");
@@ -176,6 +176,7 @@ export function Chat({ session, onBack, onRestart }) {
         ${more && html`<${more.Ended} conversation=${conversation} onRestart=${onRestart && restart} />`}
       </div>
     </div>
+    ${more && html`<${more.NewReplies} conversation=${conversation} scroller=${scroller} />`}
     <div class="stack dock">
       ${bot && html`<${bot.PersonButton} session=${session} />`}
       ${refusal && !isRefusalObsolete && html`<${Problem} text=${refusalText(refusal)} />`}

@@ -13,6 +13,7 @@ const BLANK = {
   read: 0,
   readByAgent: 0,
   isDescribed: false,
+  page: { url: "", count: 0, atMs: 0 },
   answeredMs: 0,
   isSurveySkipped: false,
 };
@@ -32,6 +33,7 @@ export class Conversation {
   items = signal(/** @type {api.CustomerTranscriptItem[]} */ ([]));
   /** The staff member who is typing. */
   typist = signal(/** @type {api.CustomerAuthor | undefined} */ (undefined));
+  isScrolledUp = signal(false);
   /** The conversation's ID, or empty before the first message. */
   id = computed(() => this.shared.value.id);
   /** The ticket's ID, once it is known. A ticket can be shown without a conversation. */
@@ -99,12 +101,18 @@ export class Conversation {
     /** @type {api.CustomerTranscriptItem[]} */
     const received = [];
     const cursor = () => Number(received.at(-1)?.sequence ?? 0);
+    let redactions = 0;
     while (!following.signal.aborted) {
       const attempt = new AbortController();
       /** @param {api.StreamConversationResponse} response */
       const onResponse = ({ welcome, summary = welcome?.conversation, item, indicator }) =>
         batch(() => {
           if (summary) this.summary.value = summary;
+          if (summary && summary.redactions > redactions) {
+            redactions = summary.redactions;
+            // Staff have removed something, so the transcript is read again.
+            if (received.splice(0).length > 0) return attempt.abort();
+          }
           if (indicator) this.#onIndicator(indicator);
           if (item && Number(item.sequence) > cursor()) {
             if (!follows(cursor(), Number(item.sequence))) return attempt.abort();
@@ -113,7 +121,7 @@ export class Conversation {
           if (item && !isFromCustomer(item)) this.typist.value = undefined;
           // A backlog is rendered once, when it is complete.
           if (cursor() < Number(this.summary.peek()?.lastSequence)) return;
-          if (received.length !== this.items.peek().length) this.items.value = [...received];
+          if (received.at(-1) !== this.items.peek().at(-1)) this.items.value = [...received];
           if (this.hasEnded.peek()) following.abort();
         });
       const request = () => ({ start: { conversationId, cursor: cursor() } });

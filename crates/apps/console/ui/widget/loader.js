@@ -77,7 +77,7 @@
     tagObserver.observe(script, { attributes: true });
     if (!frame.isConnected || mounted !== path) mount(path, mountOrder());
 
-    const pageUrl = location.origin + location.pathname;
+    const pageUrl = location.origin + location.pathname + (/^#!?\/[^?&=]*/.exec(location.hash) ?? "");
     const options = { ...script.dataset, ...settings, pageUrl, logoutMs, fullScreen: phone.matches };
     if (isConnected && JSON.stringify(options) !== lastSent) {
       lastSent = JSON.stringify(options);
@@ -245,7 +245,8 @@
   addEventListener("pageshow", ({ persisted }) => persisted && restart());
   // Back must not change the page behind a panel that covers it without showing that page.
   addEventListener("popstate", () => phone.matches && layout.isOpen && toggle(false));
-  // A single-page app changes its address silently. The window loses the focus when the visitor starts to write.
+  // A single-page app changes its address silently.
+  setInterval(sync, 1_000);
   for (const name of ["DOMContentLoaded", "blur"]) addEventListener(name, sync);
   for (const name of ["resize", "scroll"]) visualViewport?.addEventListener(name, place);
   phone.addEventListener("change", sync);

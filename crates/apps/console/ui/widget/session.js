@@ -75,7 +75,7 @@ export class Session {
     });
     connection.renewToken = () => this.#recoverToken();
     if (connection.token) this.authorize().catch(() => {});
-    this.conversation.start(() => this.#describe());
+    this.conversation.start(() => this.describe());
     this.outbox.start();
   }
 
@@ -131,9 +131,10 @@ export class Session {
     return false;
   }
 
-  async #describe() {
+  async describe() {
     const conversationId = this.conversation.id.peek();
-    const details = { email: this.email, timeZone, pageUrl: options.peek().pageUrl?.match(/^https?:.{0,1000}/)?.[0] };
+    const url = options.peek().pageUrl ?? "";
+    const details = { email: this.email, timeZone, pageUrl: url.match(/^https?:.{0,1000}/)?.[0] };
     /** @param {Input<widget.VisitorDetails>} details @returns {Promise<unknown>} */
     const send = (details) =>
       connection
@@ -150,6 +151,8 @@ export class Session {
         });
     const { form } = this.entered.peek();
     await send({ ...details, form });
+    const { id, page } = this.conversation.shared.peek();
+    if (id === conversationId) this.conversation.update({ page: { url, count: page.count + 1, atMs: Date.now() } });
     if (form) this.entered.value = { ...this.entered.peek(), form: undefined };
   }
 }

@@ -68,7 +68,9 @@ export function Incoming({ author, continues, ...content }) {
 /** @param {{item: api.CustomerTranscriptItem}} props */
 function Change({ item: { change, wallMs } }) {
   const key = change && EVENTS[change.kind];
-  return key ? html`<p class="event wrap">${t(key, { name: authorName(change.by), time: time(wallMs) })}</p>` : null;
+  if (!key) return null;
+  const reason = key === "endedAt" && extras.value?.endText(change, time(wallMs));
+  return html`<p class="event wrap">${reason || t(key, { name: authorName(change.by), time: time(wallMs) })}</p>`;
 }
 
 /** @param {{session: import("./session.js").Session}} props */

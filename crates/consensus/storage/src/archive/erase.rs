@@ -1,10 +1,10 @@
-//! Erasure: removes the bytes of records from the segment files and from the index.
+//! Erasure: removes the bytes of records from the segment files and from the index, or replaces them.
 //!
 //! A file is replaced by a rename, so after a crash it is either the old one or the new one. The
 //! new file has a new salt, and only the intact records that were neither erased nor discarded. The
 //! `archive` crate decides what is erased.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -36,6 +36,9 @@ pub const REPLACEMENT_NAME: &str = "segment.new";
 /// Size of one write to a replacement, in bytes. Other requests to the disk run in between.
 const WRITE_BYTES: usize = 1 << 20;
 
+/// By conversation, the record that takes its place, or `None` to remove it.
+pub type RecordChanges = BTreeMap<u64, Option<ArchiveRecord>>;
+
 impl Archive {
     /// Removes the bytes of `conversations` from the files of `cell`, together with those of all
     /// discarded records and of known damage, which may be earlier copies of them.
@@ -44,16 +47,31 @@ impl Archive {
     /// idempotent, so it can be repeated after an error or a crash. Until [`Self::compact_index`],
     /// the index's files can still hold the hashes of their customers.
     pub async fn erase(&self, cell: u32, conversations: BTreeSet<u64>) -> Result<(), ArchiveError> {
-        let queries = conversations.iter().map(|id| IndexQuery::for_conversation(cell, *id));
+        self.change(cell, conversations.into_iter().map(|id| (id, None)).collect()).await
+    }
+
+    /// Like [`Self::erase`], but puts `records` in the place of the stored ones. After a crash, each
+    /// conversation has either its old or its new record.
+    pub async fn replace(
+        &self,
+        cell: u32,
+        records: Vec<ArchiveRecord>,
+    ) -> Result<(), ArchiveError> {
+        let changes = records.into_iter().map(|record| (record.conversation, Some(record)));
+        self.change(cell, changes.collect()).await
+    }
+
+    async fn change(&self, cell: u32, changes: RecordChanges) -> Result<(), ArchiveError> {
+        let queries = changes.keys().map(|id| IndexQuery::for_conversation(cell, *id));
         let hits = self.core.look_up(queries.collect()).await?;
         let holding: BTreeSet<SegmentId> = hits.iter().flatten().map(|hit| hit.file).collect();
         let mut files = self.core.suspect_files(cell, &holding);
         // These come last, because a repeated call finds the days through them.
         files.extend(holding);
-        let conversations = Arc::new(conversations);
+        let changes = Arc::new(changes);
         for file in files {
-            let conversations = conversations.clone();
-            self.request(|reply| ArchiveRequest::Erase { file, conversations, reply }).await?;
+            let changes = changes.clone();
+            self.request(|reply| ArchiveRequest::Erase { file, changes, reply }).await?;
         }
         Ok(())
     }
@@ -104,7 +122,7 @@ fn remove_orphans(index: &mut dyn Index, core: &ArchiveCore) -> Result<(), Index
 struct Replacement {
     file: SegmentId,
     encoder: BatchEncoder,
-    erased: Arc<BTreeSet<u64>>,
+    changes: Arc<RecordChanges>,
     discards: Vec<Discard>,
     bytes: Vec<u8>,
     entries: FileEntries,
@@ -116,10 +134,19 @@ impl Replacement {
     /// Adds the records to keep from the old file's block at `offset`.
     fn add_block(&mut self, offset: u64, mut block: Vec<HashedRecord>) {
         let count = block.len();
-        block.retain(|stored| {
+        block.retain_mut(|stored| {
             let at = stored.record.seal_position();
             let covers = |discard: &Discard| discard.covers(self.file, offset, at);
-            !self.erased.contains(&at.conversation) && !self.discards.iter().any(covers)
+            let is_kept = match self.changes.get(&at.conversation) {
+                None => true,
+                Some(Some(new)) if new.seal_position() == at => {
+                    self.differs |= stored.record != *new;
+                    *stored = HashedRecord { blob_hash: new.blob_hash(), record: new.clone() };
+                    true
+                }
+                Some(_) => false,
+            };
+            is_kept && !self.discards.iter().any(covers)
         });
         self.differs |= block.len() < count;
         if block.is_empty() {
@@ -159,11 +186,11 @@ impl ArchiveCore {
     pub async fn erase_in_file(
         self: &Arc<Self>,
         file: SegmentId,
-        erased: Arc<BTreeSet<u64>>,
+        changes: Arc<RecordChanges>,
     ) -> Result<(), ArchiveError> {
         // Indexing establishes where a file's valid content ends.
         let index = self.ready_index().await?;
-        let Some(replacement) = self.read_replacement(file, erased).await? else {
+        let Some(replacement) = self.read_replacement(file, changes).await? else {
             return Ok(());
         };
         if replacement.entries.records == 0 {
@@ -192,7 +219,7 @@ impl ArchiveCore {
     async fn read_replacement(
         &self,
         file: SegmentId,
-        erased: Arc<BTreeSet<u64>>,
+        changes: Arc<RecordChanges>,
     ) -> io::Result<Option<Replacement>> {
         let (known_salt, valid_bytes, discards) = {
             let state = self.state.lock();
@@ -214,7 +241,7 @@ impl ArchiveCore {
         let mut new = Replacement {
             file,
             encoder: BatchEncoder { cell: file.cell, salt: new_salt, batch: 1 },
-            erased,
+            changes,
             discards,
             bytes: head(file, new_salt).to_vec(),
             entries: FileEntries::default(),

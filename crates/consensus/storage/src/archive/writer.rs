@@ -18,6 +18,7 @@ use super::block::{self, HashedRecord};
 use super::core::{ArchiveCore, EntryLocation, FileState};
 use super::discard::Discard;
 use super::entries::RecordLocation;
+use super::erase::RecordChanges;
 use super::lookup::IndexQuery;
 use super::prune::{PruneProgress, PruneSelection};
 use super::reader::{ReadOutcome, RecordReader};
@@ -50,7 +51,7 @@ pub enum ArchiveRequest {
     Append(Vec<ArchiveRecord>, ReplySender<()>),
     Discard { cell: u32, from: SealPosition, to: SealPosition, reply: ReplySender<()> },
     MarkEvicted { cell: u32, upto: u64, reply: ReplySender<()> },
-    Erase { file: SegmentId, conversations: Arc<BTreeSet<u64>>, reply: ReplySender<()> },
+    Erase { file: SegmentId, changes: Arc<RecordChanges>, reply: ReplySender<()> },
     Prune { policies: Vec<CellRetention>, reply: ReplySender<PruneReport> },
     Close(oneshot::Sender<()>),
 }
@@ -97,9 +98,9 @@ impl SegmentWriter {
                     let stored = self.core.store_eviction_watermark(cell, upto).await;
                     drop(reply.send(stored.map_err(ArchiveError::from)));
                 }
-                ArchiveRequest::Erase { file, conversations, reply } => {
+                ArchiveRequest::Erase { file, changes, reply } => {
                     self.finish_file(file).await;
-                    drop(reply.send(self.core.erase_in_file(file, conversations).await));
+                    drop(reply.send(self.core.erase_in_file(file, changes).await));
                 }
                 ArchiveRequest::Prune { policies, reply } => {
                     drop(reply.send(self.prune(&policies).await));

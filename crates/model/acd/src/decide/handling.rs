@@ -88,7 +88,9 @@ pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandRes
     let conversation = find(batch.state, note.conversation)?;
     let author = author_of(&note.author);
     match original_note(conversation, note).filter(|_| !mutant!(ForgetRequests)) {
-        Some(remark) if remark.body == note.body => return Ok(CommandResult::Nothing),
+        Some(remark) if remark.body == note.body || conversation.redactions > 0 => {
+            return Ok(CommandResult::Nothing);
+        }
         Some(_) => {
             return Err(Refusal::RequestIdReused { request_id: note.request_id.clone() });
         }

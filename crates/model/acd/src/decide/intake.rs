@@ -581,6 +581,7 @@ fn new_conversation(
         messages: 0,
         has_customer_written: false,
         message_bytes: 0,
+        redactions: 0,
         requests: Vec::new(),
         routing_decisions: Vec::new(),
         rating: None,

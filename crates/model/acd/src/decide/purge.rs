@@ -1,4 +1,4 @@
-//! Decides the command that removes erased customers. See [`crate::purge`].
+//! Decides the command that removes erased customers and redacted text. See [`crate::purge`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +32,12 @@ pub(super) fn purge(batch: &mut EventBatch<'_>, purge: &Purge) -> CommandResult 
         if state.idle_customer(key_hash).is_some() {
             batch.push(Event::CustomerPurged { key_hash });
         }
+    }
+    if let Some(redaction) = &purge.redaction
+        && let Some(found) = state.conversations.get(&redaction.conversation)
+        && !found.is_sealed()
+    {
+        batch.push(Event::Redacted { conversation: found.id, redaction: redaction.clone() });
     }
     if let Some(rewrite) = &purge.rewrite
         && state.meta.archive.accepts(rewrite)

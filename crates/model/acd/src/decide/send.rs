@@ -67,7 +67,8 @@ pub(crate) fn find_sent_message(
     else {
         return Ok(None);
     };
-    if item.message().is_some_and(|message| message.body != *body) {
+    // A redaction may have changed the stored body.
+    if conversation.redactions == 0 && item.message().is_some_and(|message| message.body != *body) {
         return Err(Refusal::RequestIdReused { request_id: id.clone() });
     }
     let (mut sequence, at, wall_ms) = (item.sequence, item.at, item.wall_ms);

@@ -1,4 +1,4 @@
-//! Invariant: a transcript has no gaps, is append-only, and matches its counters.
+//! Invariant: a transcript has no gaps, is append-only except for redactions, and matches its counters.
 
 use records::Era;
 
@@ -25,11 +25,12 @@ impl Invariant for TranscriptsGapless {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            if new.is_none_or(|new| new.items.starts_with(&old.items)) {
-                Ok(())
-            } else {
-                fail(old.id)
-            }
+            let continues = |new: &Conversation| {
+                let is_redacted = new.redactions > old.redactions;
+                new.items.starts_with(&old.items)
+                    || (is_redacted && new.items.len() >= old.items.len())
+            };
+            if new.is_none_or(|new| continues(new)) { Ok(()) } else { fail(old.id) }
         })
     }
 

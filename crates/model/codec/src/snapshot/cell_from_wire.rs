@@ -38,6 +38,7 @@ use crate::cell::from_wire::{
     versioned_routing_config,
 };
 use crate::cell::limits::active_limits;
+use crate::cell::purge::redaction;
 use crate::error::{CodecError, check_format, check_machine_version};
 use crate::ids::{
     bad_enum, checkpoint_hashes, conversation as conversation_id, digest, name, narrow_u8, offer,
@@ -156,6 +157,7 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
             ranges: stored.archived.iter().map(archived).collect::<DecodeResult<_>>()?,
             rewrites: stored.archive_rewrites,
             erased: stored.archive_erased.iter().copied().map(LogIndex).collect(),
+            redacted: stored.archive_redacted.iter().map(redaction).collect::<DecodeResult<_>>()?,
         },
         chain,
         checkpoint: checkpoint.map(|hashes| Checkpoint {

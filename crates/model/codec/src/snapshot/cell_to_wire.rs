@@ -26,6 +26,7 @@ use crate::cell::cross_cell::{
     reservation_reply_to_wire,
 };
 use crate::cell::limits::active_limits_to_wire;
+use crate::cell::purge::redaction_to_wire;
 use crate::cell::to_wire::{agent_status, lease_state, owned_buckets, versioned_routing_config};
 use crate::ids::{
     checkpoint_to_wire, conversation_to_wire, digest_to_wire, offer_to_wire, request_id_to_wire,
@@ -92,6 +93,7 @@ fn head(meta: &Meta) -> pb::CellHead {
         archived: meta.archive.ranges.iter().map(archived).collect(),
         archive_rewrites: meta.archive.rewrites,
         archive_erased: meta.archive.erased.iter().map(|index| index.0).collect(),
+        archive_redacted: meta.archive.redacted.iter().map(redaction_to_wire).collect(),
         chain: if meta.chain == Digest::default() {
             bytes::Bytes::new()
         } else {

@@ -81,6 +81,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         remarks: remarks(&stored.notes)?,
         messages: stored.messages,
         message_bytes: stored.message_bytes,
+        redactions: stored.redactions,
         requests: stored
             .requests
             .iter()

@@ -27,6 +27,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         agent: skipped.agent.to_string(),
         until_ms: skipped.until.0,
     });
+    let decisions = value.routing_decisions.iter().map(|value| routing_decision(value));
     pb::Conversation {
         id: Some(conversation_to_wire(value.id)),
         tenant: value.tenant.to_string(),
@@ -75,16 +76,13 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         notes: value.remarks.iter().map(|value| remark(value)).collect(),
         messages: value.messages,
         message_bytes: value.message_bytes,
+        redactions: value.redactions,
         requests: if mutant!(DropDedupFromSnapshot) {
             Vec::new()
         } else {
             value.requests.iter().map(idempotency_record).collect()
         },
-        routing_decisions: value
-            .routing_decisions
-            .iter()
-            .map(|value| routing_decision(value))
-            .collect(),
+        routing_decisions: decisions.collect(),
         rating: value.rating.as_deref().map(rating),
         deadline_ms: value.deadline.map(|deadline| deadline.0),
         attached_once: value.attached_once,

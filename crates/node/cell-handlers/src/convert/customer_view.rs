@@ -81,6 +81,7 @@ pub(crate) fn customer_summary(summary: ConversationSummary) -> CustomerConversa
         rating_comment: summary.rating_comment,
         callback_offered: summary.callback_offered,
         asynchronous: summary.asynchronous,
+        redactions: summary.redactions,
     }
 }
 

@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 
 use acd::conversation::Conversation;
+use acd::redaction::MASK_BYTE;
 use acd::transcript::{
     Author as By, HoldReason, Item, ItemKind, Message, RemarkItem, RequeueReason,
 };
 use proto_api::v1::author::Kind;
 use proto_api::v1::conversation_change::Kind as ChangeKind;
 use proto_api::v1::{self as api, Author, ConversationChange, InternalNote};
+use requests::redaction::MARK;
 use types::ids::{AgentId, Attachment, Body, Sequence};
 
 /// Upper estimate of the encoded size of an item or note without its text, in bytes. It covers the
@@ -216,7 +218,18 @@ pub(crate) fn note(
 /// Decodes a message body. Bytes that are not valid UTF-8 (for example, because the encryption key
 /// is gone) become replacement characters.
 fn text(body: &Body) -> String {
-    String::from_utf8_lossy(&body.bytes).into_owned()
+    if let Ok(text) = str::from_utf8(&body.bytes) {
+        return text.to_owned();
+    }
+    let mut text = String::new();
+    for run in body.bytes.chunk_by(|one, next| (*one == MASK_BYTE) == (*next == MASK_BYTE)) {
+        if run.starts_with(&[MASK_BYTE]) {
+            text.push_str(MARK);
+        } else {
+            text.push_str(&String::from_utf8_lossy(run));
+        }
+    }
+    text
 }
 
 fn requeue_reason_text(reason: RequeueReason) -> &'static str {

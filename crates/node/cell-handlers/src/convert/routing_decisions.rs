@@ -65,9 +65,8 @@ fn candidate_text(one: &RankedCandidate) -> String {
     let compared = match one.metric {
         RankMetric::Idle => idle,
         RankMetric::Load { used, capacity } => {
-            format!(
-                "{used} of {capacity} capacity units in use, last conversation ended {since} ago"
-            )
+            let percent = used.saturating_mul(100).checked_div(capacity).unwrap_or(0);
+            format!("{percent}% of capacity in use, last conversation ended {since} ago")
         }
         RankMetric::SinceOffer(None) => "no previous offer".to_owned(),
         RankMetric::SinceOffer(Some(ms)) => format!("last offer {} ago", seconds(ms)),

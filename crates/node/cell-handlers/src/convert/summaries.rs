@@ -149,6 +149,7 @@ pub(crate) fn summary_at(
         routed_sequence: found.routing.routed_sequence.0,
         served_by: served_by(found).into(),
         last_writer: last_writer(found).unwrap_or_default(),
+        redactions: found.redactions,
     }
 }
 
@@ -276,6 +277,7 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
     let set_by = agent.status_override.as_deref();
     let moved = agent.assignment_override.as_deref();
     let not_responding = agent.backoffs.iter().filter(|pause| pause.not_responding);
+    let (chats, chats_max) = state.chat_load(agent);
     Some(AgentSummary {
         agent: agent.name.to_string(),
         display_name: profile.display_name.clone(),
@@ -286,6 +288,8 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
         lease: lease(agent.session.is_some(), agent.lease).into(),
         used_units: state.units_used(name),
         capacity: profile.capacity,
+        chats,
+        chats_max,
         conversations: u32::try_from(
             view.conversations.len() + view.remote_conversations + agent.wrap_ups.len(),
         )

@@ -23,10 +23,11 @@ service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::CreateFirstAdminRequest => create(auth, request, call).await,
     v1::GetCompanyRequest => {
         let company = auth.context.store.settings::<Company>(Company::ID).await?;
-        Ok(v1::GetCompanyResponse { name: company.value.name, revision: company.revision })
+        let Company { name, setup_finished } = company.value;
+        Ok(v1::GetCompanyResponse { name, revision: company.revision, setup_finished })
     },
     v1::SetCompanyRequest => {
-        let company = Company { name: request.name.clone() };
+        let company = Company { name: request.name.clone(), setup_finished: request.setup_finished };
         auth.context.store.set_settings(call, &request.request_id, &company, request.revision).await
     },
 });
@@ -102,7 +103,7 @@ async fn decide(
     let mut transaction = users::insert(auth, &user).await?;
     transaction.require_absent::<SetupDone>(SETUP_ID);
     if !request.company_name.is_empty() {
-        transaction.put(&Company { name: request.company_name.clone() });
+        transaction.put(&Company { name: request.company_name.clone(), setup_finished: false });
     }
     Ok((transaction, user.into()))
 }

@@ -49,7 +49,6 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, storage: Arc<
 async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal> {
     let Stored { value, revision } = store.settings::<Retention>(Retention::ID).await?;
     let settings = Some(v1::RetentionSettings {
-        transcript_days: value.transcript_days,
         ticket_days: value.ticket_days,
         profile_days: value.profile_days,
         file_days: value.file_days,
@@ -66,7 +65,6 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetRetentionSettingsResponse, Refusal> {
     let periods = request.settings.as_ref().map_or_else(Retention::default, |given| Retention {
-        transcript_days: given.transcript_days,
         ticket_days: given.ticket_days,
         profile_days: given.profile_days,
         file_days: given.file_days,
@@ -98,7 +96,6 @@ async fn set(
 
 fn class_name(class: DataClass) -> &'static str {
     match class {
-        DataClass::Transcripts => "transcripts",
         DataClass::Tickets => "tickets",
         DataClass::Profiles => "profiles",
         DataClass::Files => "files",
@@ -127,7 +124,6 @@ mod tests {
         let request = v1::SetRetentionSettingsRequest {
             request_id: "r1".to_owned(),
             settings: Some(v1::RetentionSettings {
-                transcript_days: 1,
                 ticket_days: 2,
                 profile_days: 3,
                 file_days: 4,

@@ -12,6 +12,7 @@ use records::Query;
 use requests::CONTROL_GROUP;
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::erasures::ERASURE_JOB;
+use service_kit::redaction::REDACTION_JOB;
 use service_kit::{Entity as _, Order, Purges, Retention, Scan, Stored, Transaction};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry, register};
 use tokio::time::{sleep, timeout};
@@ -101,19 +102,26 @@ impl Service {
         store.commit(CONTROL_GROUP, writes).await.map(drop)
     }
 
-    /// Refuses while a cell has an unfinished erasure. The purge would miss its data, but the
-    /// caller would take that data for gone. Scheduled purges do not wait, so deadlines still hold.
+    /// Refuses while a cell has an unfinished erasure or redaction. The purge would miss its data, but
+    /// the caller would take that data for gone. Scheduled purges do not wait, so deadlines still hold.
     async fn require_no_erasure(&self) -> Result<(), Refusal> {
+        let erasure = self.require_none(ERASURE_JOB, "a customer is still being erased");
+        let redaction = self.require_none(REDACTION_JOB, "a message is still being redacted");
+        let (erasure, redaction) = tokio::join!(erasure, redaction);
+        erasure.and(redaction)
+    }
+
+    async fn require_none(&self, kind: &str, problem: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let query = Query::Scan(Scan { limit: 1, ..Scan::prefix(ERASURE_JOB, Order::Id, "") });
+        let query = Query::Scan(Scan { limit: 1, ..Scan::prefix(kind, Order::Id, "") });
         let answers = store.ask_cells(|cell| store.query(cell, query.clone(), None)).await;
         // A cell that is down must not keep the others from purging, so a local replica answers for it.
         let silent = store.cells().into_iter().filter(|cell| !answers.cells.contains(cell));
         let mut replicas = silent.filter_map(|cell| store.replica(cell));
         if answers.found.iter().any(|jobs| !jobs.records.is_empty())
-            || replicas.any(|replica| replica.records().usage_of(ERASURE_JOB).records > 0)
+            || replicas.any(|replica| replica.records().usage_of(kind).records > 0)
         {
-            let message = "a customer is still being erased; retry when that has finished";
+            let message = format!("{problem}; retry when that has finished");
             return Err(refusal(ErrorReason::Conflict, message).retry(ERASURE_RETRY_MS));
         }
         Ok(())

@@ -8,8 +8,8 @@ use records::Record;
 use requests::errors::is_conversation_gone;
 use serde_json::{Value, json};
 use service_kit::{
-    DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored,
-    Timer, Transaction, Worker, has_ended,
+    DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Redaction, ServiceContext, Snapshot,
+    Stored, Timer, Transaction, Worker, has_ended,
 };
 
 use crate::stored::Callback;
@@ -159,6 +159,11 @@ impl PersonalData for Lifecycle {
             writes.delete::<Callback>(&callback.conversation_id);
             self.0.store.commit(cell, writes).await?;
         }
+        Ok(())
+    }
+
+    /// A callback has no message text.
+    async fn redact(&self, _: &DataSubject, _: &Redaction) -> Result<(), Refusal> {
         Ok(())
     }
 }

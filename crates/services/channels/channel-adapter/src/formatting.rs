@@ -1,4 +1,4 @@
-//! Parses the chat formatting `**bold**`, `_italic_` and `` `code` ``.
+//! Parses the chat formatting `**bold**`, `_italic_`, `~~struck~~` and `` `code` ``.
 //!
 //! A pair of marks counts only within one line, and only around whole words. Everything else is
 //! text, so URLs, `snake_case` names and arithmetic such as `2**8` stay as they were written.
@@ -10,6 +10,8 @@ pub enum Style {
     Bold,
     /// Written as `_italic_`.
     Italic,
+    /// Written as `~~struck~~`.
+    Strike,
     /// Written as `` `code` ``. It contains no other style.
     Code,
 }
@@ -56,9 +58,10 @@ pub fn replace_marks(text: &str, mark_of: fn(Style) -> &'static str) -> String {
     parts.collect()
 }
 
-/// Returns `text` without the marks of its formatting.
+/// Returns `text` without the marks of its formatting. Struck text keeps them, because it would
+/// otherwise read as valid.
 pub fn strip(text: &str) -> String {
-    replace_marks(text, |_| "")
+    replace_marks(text, |style| if style == Style::Strike { "~~" } else { "" })
 }
 
 /// Characters that may be formatting. The positions are in bytes from the start of the line.
@@ -86,7 +89,7 @@ fn find_marks(line: &str) -> Vec<Mark> {
             is_in_url = false;
         }
         is_in_url |= line[start..].starts_with("://") || line[start..].starts_with("www.");
-        if !matches!(character, '*' | '_' | '`') {
+        if !matches!(character, '*' | '_' | '`' | '~') {
             continue;
         }
         while characters.next_if(|(_, next)| *next == character).is_some() {
@@ -95,6 +98,7 @@ fn find_marks(line: &str) -> Vec<Mark> {
         let style = match &line[start..end] {
             "**" => Style::Bold,
             "_" => Style::Italic,
+            "~~" => Style::Strike,
             "`" => Style::Code,
             _ => continue,
         };
@@ -133,7 +137,7 @@ fn ends_word(style: Style, before: char, rest: &str) -> bool {
         '.' | ',' | ';' | ':' | '!' | '?' => {
             following.next().is_none_or(|next| !next.is_ascii_alphanumeric())
         }
-        ')' | ']' | '}' | '"' | '\'' | '-' | '_' | '`' => true,
+        ')' | ']' | '}' | '"' | '\'' | '-' | '_' | '`' | '~' => true,
         '*' => following.next() == Some('*'),
         next => separates(style, next),
     };
@@ -143,13 +147,14 @@ fn ends_word(style: Style, before: char, rest: &str) -> bool {
 /// Returns true if `character` is outside the word that a mark beside it belongs to.
 fn separates(style: Style, character: char) -> bool {
     // Thai, Japanese and Chinese have no spaces between words, and Korean has none before its
-    // particles. An underscore between their letters is more likely part of a name.
+    // particles. An underscore between their letters is more likely part of a name, and tildes
+    // are a tone of voice.
     let is_unspaced = matches!(
         character,
         '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}'
     );
     if character.is_alphanumeric() {
-        is_unspaced && style != Style::Italic
+        is_unspaced && matches!(style, Style::Bold | Style::Code)
     } else {
         character.is_whitespace() || !character.is_ascii()
     }
@@ -200,6 +205,7 @@ mod tests {
         for (text, expected) in [
             ("**Yes**, _very_ `ls -l`.", "<Bold>Yes</>, <Italic>very</> <Code>ls -l</>."),
             ("a\n(**b c**)\n_d_", "a\n(<Bold>b c</>)\n<Italic>d</>"),
+            ("Pay ~~90~~ **70**", "Pay <Strike>90</> <Bold>70</>"),
             ("**_both_**", "<Bold><Italic>both</></>"),
             ("**use `a** _b_` now**", "<Bold>use <Code>a** _b_</> now</>"),
             ("**a _b** c_", "<Bold>a _b</> c_"),
@@ -225,6 +231,7 @@ mod tests {
             "src/**/a and lib/**/b",
             "card **** 1234 ****, ___, ```",
             "it`s Ann`s",
+            "好的~~谢谢~~, ~5 or ~6",
             "**two\nlines**",
         ] {
             assert_eq!(parse(text), [Token::Text(text)]);
@@ -235,6 +242,7 @@ mod tests {
     fn marks_are_replaced_or_removed() {
         assert_eq!(replace_marks("**a** b_c", |_| "*"), "*a* b_c");
         assert_eq!(strip("**a** _b_ `c_d`"), "a b c_d");
+        assert_eq!(strip("Pay ~~**90**~~ **70**"), "Pay ~~90~~ 70");
         assert_eq!(strip(""), "");
     }
 

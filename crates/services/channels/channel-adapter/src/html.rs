@@ -1,7 +1,7 @@
 //! Sanitizes the HTML of mail, and converts between HTML and plain text.
 //!
 //! `balance` rewrites HTML so that it is cheap to parse, and ammonia then applies `policy` to it.
-//! `text` converts HTML to text, and `markup` converts text to HTML.
+//! `text` converts HTML to text with the help of `notation`, and `markup` converts text to HTML.
 //!
 //! Invariant: every function takes linear time and constant stack for any input. Call them on the
 //! compute pool if the input can be large.
@@ -10,6 +10,7 @@ mod balance;
 #[cfg(test)]
 mod html_test;
 mod markup;
+mod notation;
 mod policy;
 mod text;
 
@@ -17,7 +18,7 @@ use html5gum::{DefaultEmitter, Token, Tokenizer};
 
 use balance::History;
 pub use markup::{from_mail_text, from_text};
-pub use text::to_text;
+pub use text::{to_text, to_text_part};
 
 /// The start tag of the element around a mail's quoted history.
 const QUOTED: &str = r#"<div class="quoted">"#;
@@ -32,6 +33,20 @@ pub fn sanitize(html: &str) -> String {
         Some(balanced) => policy::apply(&balanced),
         None => from_mail_text(&to_text(html), usize::MAX),
     }
+}
+
+/// Sanitizes what staff have written like [`sanitize`], and gives lines to each table that has at
+/// most a direction. An editor draws them with a style sheet, which the recipient does not have.
+pub fn sanitize_written(html: &str) -> String {
+    const LINES: &str = concat!(
+        r#"border="1" cellpadding="6" cellspacing="0" "#,
+        r#"style="border-collapse:collapse;border:1px solid #999""#
+    );
+    let mut ruled = html.to_owned();
+    for start in ["<table", r#"<table dir="rtl""#] {
+        ruled = ruled.replace(&format!("{start}>"), &format!("{start} {LINES}>"));
+    }
+    sanitize(&ruled)
 }
 
 /// Sanitizes a mail like [`sanitize`], and puts its history inside `<div class="quoted">`.

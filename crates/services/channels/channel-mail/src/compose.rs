@@ -184,7 +184,7 @@ impl Bodies {
         let (mut text, body) = if mail.html.is_empty() {
             (formatting::strip(&written), html::from_text(&written))
         } else {
-            (html::to_text(&mail.html), mail.html.clone())
+            (html::to_text_part(&mail.html), mail.html.clone())
         };
         let written_bytes = text.len();
         let mut body = format!("<div dir=\"auto\">{body}</div>\n");

@@ -60,6 +60,13 @@ fn text_goes_out_as_html_with_a_text_part() {
 }
 
 #[test]
+fn text_part_keeps_struck_text_and_names_pictures() {
+    let html = r#"Pay <s>90</s> <b>70</b> <img alt="map" src="cid:a">"#.into();
+    let composed = compose(&reply(OutboundMail { html, ..OutboundMail::default() })).unwrap();
+    assert_eq!(body(&Part::parse(&composed.bytes).unwrap(), 0), "Pay ~~90~~ 70 [map]");
+}
+
+#[test]
 fn reply_has_its_thread_its_quote_and_its_files() {
     let message = OutboundMessage {
         files: vec![file("a.pdf", "application/pdf", ""), file("b.png", "image/png", "logo")],

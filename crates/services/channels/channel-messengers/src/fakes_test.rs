@@ -15,7 +15,7 @@ use tokio::io::{
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 /// The text of [`formatted_reply`] without its formatting.
-pub(crate) const PLAIN_REPLY: &str = "👍 Done, see a_b at https://a.example/_x_";
+pub(crate) const PLAIN_REPLY: &str = "👍 Done, see a_b at https://a.example/_x_ ~~90~~";
 pub(crate) const CUSTOM_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A request that the fake received.
@@ -155,7 +155,7 @@ pub(crate) fn text_reply() -> OutboundMessage {
 }
 
 pub(crate) fn formatted_reply() -> OutboundMessage {
-    let text = "👍 **Done**, _see_ `a_b` at https://a.example/_x_".to_owned();
+    let text = "👍 **Done**, _see_ `a_b` at https://a.example/_x_ ~~90~~".to_owned();
     OutboundMessage { text, ..text_reply() }
 }
 

@@ -199,6 +199,7 @@ fn text_and_entities(formatted: &str) -> (String, Vec<Value>) {
                 let kind = match style {
                     Style::Bold => "bold",
                     Style::Italic => "italic",
+                    Style::Strike => "strikethrough",
                     Style::Code => "code",
                 };
                 let offset = starts.pop().unwrap_or(position);

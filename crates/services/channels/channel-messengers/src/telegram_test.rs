@@ -60,12 +60,13 @@ async fn reply_has_entities_and_returns_the_id_that_quotes_use() {
     fake.respond(200, ok(json!({"message_id": 5, "chat": {"id": 7, "type": "private"}})));
     assert_eq!(adapter.send(&formatted_reply()).await.unwrap(), "42:7:5");
     let [seen] = fake.take();
-    assert_eq!(seen.json()["text"], PLAIN_REPLY);
+    assert_eq!(seen.json()["text"], PLAIN_REPLY.replace("~~", ""));
     // The emoji has two UTF-16 code units.
     let entities = json!([
         {"type": "bold", "offset": 3, "length": 4},
         {"type": "italic", "offset": 9, "length": 3},
         {"type": "code", "offset": 13, "length": 3},
+        {"type": "strikethrough", "offset": 42, "length": 2},
     ]);
     assert_eq!(seen.json()["entities"], entities);
 }

@@ -181,6 +181,7 @@ fn mark_of(style: Style) -> &'static str {
     match style {
         Style::Bold => "*",
         Style::Italic => "_",
+        Style::Strike => "~",
         Style::Code => "`",
     }
 }

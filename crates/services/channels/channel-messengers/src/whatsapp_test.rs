@@ -107,7 +107,8 @@ async fn formatting_becomes_whatsapps_own() {
     fake.respond(200, json!({"messages": [{"id": "wamid.1"}]}));
     adapter.send(&formatted_reply()).await.unwrap();
     let [seen] = fake.take();
-    assert_eq!(seen.json()["text"]["body"], "👍 *Done*, _see_ `a_b` at https://a.example/_x_");
+    let expected = "👍 *Done*, _see_ `a_b` at https://a.example/_x_ ~90~";
+    assert_eq!(seen.json()["text"]["body"], expected);
 }
 
 #[tokio::test]

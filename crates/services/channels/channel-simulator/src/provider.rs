@@ -5,8 +5,8 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use service_kit::block_list::without_alias;
 use service_kit::{
-    Address, CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, PersonalData, Scan, Snapshot, Stored,
-    Transaction,
+    Address, CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, PersonalData, Redaction, Scan,
+    Snapshot, Stored, Transaction,
 };
 
 use crate::adapter::Factory;
@@ -124,6 +124,26 @@ impl PersonalData for Factory {
         let mut writes = Transaction::default();
         for entry in self.0.scan_values::<Entry>(CONTROL_GROUP, scan).await? {
             writes.delete::<Entry>(&entry.id());
+        }
+        if !writes.is_empty() {
+            self.0.commit(CONTROL_GROUP, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// A message is deleted, because a changed one would be delivered again.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let Address { account, customer } = &subject.identity;
+        let scan = Scan::index_key(Entry::KIND, &mailbox_key(account, customer));
+        let is_removed = |name: &String| redaction.removed_files.values().any(|file| file == name);
+        let mut writes = Transaction::default();
+        for entry in self.0.scan_values::<Entry>(CONTROL_GROUP, scan).await? {
+            let all_fields = prost::Message::encode_to_vec(&entry);
+            if redaction.secrets.occur_in(&String::from_utf8_lossy(&all_fields))
+                || entry.file_names.iter().any(is_removed)
+            {
+                writes.delete::<Entry>(&entry.id());
+            }
         }
         if !writes.is_empty() {
             self.0.commit(CONTROL_GROUP, writes).await?;

@@ -12,11 +12,11 @@ use crate::v1::{self, Acknowledgment};
 
 const NAME_CHARS_MAX: usize = 30;
 
-/// Returns the first word of a name, if it is safe to repeat. `Miller, Anna` has none.
-fn first_name(name: &str) -> Option<&str> {
-    let first = name.split_whitespace().next()?;
+/// Returns the first name in a display name, if it is safe to repeat.
+fn first_name(name: &str) -> Option<String> {
+    let first = service_kit::first_name(name);
     let is_plain = first.chars().all(|c| c.is_alphabetic() || c == '-');
-    (is_plain && first.chars().count() <= NAME_CHARS_MAX).then_some(first)
+    (is_plain && (1..=NAME_CHARS_MAX).contains(&first.chars().count())).then_some(first)
 }
 
 /// Writes a date such as `January 4`. Months start at 1.
@@ -71,7 +71,7 @@ pub(crate) fn write(
         settings.language.as_str()
     };
     let greeting = match first_name(request.customer_name) {
-        Some(name) => locales::format(language, "server.channels.helloName", &[("name", name)]),
+        Some(name) => locales::format(language, "server.channels.helloName", &[("name", name.as_str())]),
         None => locales::text(language, "server.channels.hello").to_owned(),
     };
     let sentence = hours.and_then(|hours| hours_sentence(hours, language, now_ms));

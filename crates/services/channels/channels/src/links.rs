@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, ChannelInfo, Channels, CodeMessage, DataSubject, Entity, OutboxMessage, PersonalData,
-    Scan, Stored, Transaction, not_allowed,
+    Redaction, Scan, Stored, Transaction, not_allowed,
 };
 
 use crate::masking::{mask_mail, mask_text};
@@ -253,6 +253,27 @@ impl Service {
     }
 }
 
+fn redact_queued(queued: &mut Queued, redaction: &Redaction) {
+    let Some(content) = &mut queued.content else {
+        return;
+    };
+    redaction.mask(&mut content.text);
+    let had_files = !content.files.is_empty();
+    content.files.retain(|file| !redaction.removed_files.contains_key(&file.id));
+    if had_files && content.files.is_empty() && content.text.is_empty() {
+        service_kit::redaction::MARK.clone_into(&mut content.text);
+    }
+    for file in &mut content.files {
+        redaction.mask(&mut file.name);
+    }
+    if let Some(mail) = &mut content.mail {
+        redaction.mask_excerpt(&mut mail.subject);
+        redaction.mask(&mut mail.quoted_text);
+        redaction.replace_file(&mut mail.html_file_id);
+        redaction.replace_file(&mut mail.quoted_html_file_id);
+    }
+}
+
 fn delete<E: Entity>(writes: &mut Transaction, id: &str) {
     writes.delete::<E>(id);
 }
@@ -290,6 +311,19 @@ impl PersonalData for Service {
             writes.delete::<Contact>(&id).delete::<Usage>(&id);
             writes.delete::<Alias>(&id).delete::<Synonym>(&id);
             self.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// A message that still waits in the outbox is sent without the secrets.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = of_identity::<Queued>(&subject.identity);
+        for (cell, queued) in store.scan_cells::<Queued>(scan).await? {
+            if !queued.is_ticket || redaction.ticket_ids.contains(&queued.thread) {
+                let redact = |queued: &mut Queued| redact_queued(queued, redaction);
+                store.amend(cell, &queued.id(), redact).await?;
+            }
         }
         Ok(())
     }

@@ -217,5 +217,5 @@ fn acknowledgment_names_the_hours_and_repeats_only_a_plain_first_name() {
     assert!(open.contains("T1-7") && open.contains("until 20:00 Berlin time today"), "{open}");
     let closed = text("win.example/prize", "", MONDAY_MS + 12 * HOUR_MS);
     assert!(closed.starts_with("Hello,") && closed.contains("November 24 at 08:00"), "{closed}");
-    assert!(text("Berg, Anna", "de-AT", MONDAY_MS).starts_with("Guten Tag,"));
+    assert!(text("Berg, Anna", "de-AT", MONDAY_MS).starts_with("Hallo Anna,"));
 }

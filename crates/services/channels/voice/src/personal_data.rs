@@ -7,7 +7,8 @@ use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, DataSubject, Entity as _, PersonalData, Scan, Stored, Transaction, contended,
+    Address, DataSubject, Entity as _, PersonalData, Redaction, Scan, Stored, Transaction,
+    contended,
 };
 
 use crate::flow::finished_recording;
@@ -78,5 +79,10 @@ impl PersonalData for CallRecords {
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
         search.scan::<Call>(&self.0.store, |call| vec![call.identity()]).await
+    }
+
+    /// A call has no message text.
+    async fn redact(&self, _: &DataSubject, _: &Redaction) -> Result<(), Refusal> {
+        Ok(())
     }
 }

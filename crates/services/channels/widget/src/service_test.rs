@@ -142,6 +142,27 @@ async fn visitor_details_need_access_to_the_conversation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn later_page_keeps_the_address_and_a_path_in_its_fragment() {
+    let fixture = Fixture::new();
+    for (email, page) in [("ada@a.example", "/"), ("", "/app#/cart?token=1")] {
+        let request = v1::SetVisitorDetailsRequest {
+            request_id: fixture.widgets.context.env.random.uuid(),
+            conversation_id: OWN.to_owned(),
+            details: Some(v1::VisitorDetails {
+                email: email.to_owned(),
+                page_url: format!("https://a.example{page}"),
+                ..v1::VisitorDetails::default()
+            }),
+        };
+        fixture.call(request).await.unwrap();
+    }
+    let get = v1::GetVisitorDetailsRequest { conversation_id: OWN.to_owned() };
+    let details = fixture.call(get).await.unwrap().details.unwrap();
+    assert_eq!(details.email, "ada@a.example");
+    assert_eq!(details.page_url, "https://a.example/app#/cart");
+}
+
+#[tokio::test(start_paused = true)]
 async fn pre_chat_form_is_checked_kept_exported_and_erased() {
     let fixture = Fixture::new();
     fixture.enable(ACCOUNT, "https://a.example").await.unwrap();

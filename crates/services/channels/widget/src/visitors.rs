@@ -12,7 +12,8 @@ use requests::errors::{field_invalid, internal};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity as _, PersonalData, ServiceContext, Transaction, locate_conversation,
+    DataSubject, Entity as _, PersonalData, Redaction, ServiceContext, Transaction,
+    locate_conversation,
 };
 
 use crate::stored::{Visitor, Widget};
@@ -73,6 +74,20 @@ impl PersonalData for Widgets {
         }
         Ok(())
     }
+
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let redact = |visitor: &mut Visitor| {
+            // A corrupt form fails when it is read.
+            if let Ok(Some(mut form)) = visitor.decode_form() {
+                form.answers.iter_mut().for_each(|answer| redaction.mask(&mut answer.value));
+                visitor.form = prost::Message::encode_to_vec(&form).into();
+            }
+        };
+        for id in &subject.conversation_ids {
+            self.context.store.amend(validate::conversation(id)?.cell.0, id, redact).await?;
+        }
+        Ok(())
+    }
 }
 
 pub(crate) async fn set(
@@ -111,6 +126,10 @@ pub(crate) async fn set(
         match context.store.get::<Visitor>(id.cell.0, &next.conversation_id).await? {
             Some(stored) => {
                 writes.require_unchanged(&stored);
+                // Not every page of a site names the visitor.
+                if next.email.is_empty() {
+                    next.email = stored.value.email;
+                }
                 if !stored.value.form.is_empty() {
                     next.form = stored.value.form;
                 }
@@ -170,7 +189,12 @@ fn page_address(text: &str) -> Result<String, Refusal> {
     let url = url::Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or_else(|| field_invalid(field, "is not an HTTP or HTTPS address"))?;
-    let address = url.origin().ascii_serialization() + url.path();
+    let mut address = url.origin().ascii_serialization() + url.path();
+    // Some single-page apps have their path in the fragment.
+    let fragment = url.fragment().and_then(|fragment| fragment.split(['?', '&', '=']).next());
+    if let Some(path) = fragment.filter(|path| path.trim_start_matches('!').starts_with('/')) {
+        address = format!("{address}#{path}");
+    }
     validate::max_bytes(field, &address, PAGE_URL_BYTES_MAX)?;
     Ok(address)
 }

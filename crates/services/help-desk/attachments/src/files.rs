@@ -9,13 +9,14 @@ use requests::errors::{exhausted, field_invalid, is_permanent, not_found, refusa
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
-    PersonalData, Scan, SmallFile, Stored, Transaction, contended, not_allowed, retry_on_conflict,
+    PersonalData, Redaction, Scan, SmallFile, Stored, Transaction, contended, not_allowed,
+    retry_on_conflict,
 };
 use types::routing_config::Residency;
 
 use crate::content::Description;
 use crate::copies::Spread;
-use crate::model::{self, IMAGES_OWNER, SOUNDS_OWNER, UNCLAIMED};
+use crate::model::{self, IMAGES_OWNER, REPLIES_OWNER, SOUNDS_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, inline, settings};
 
@@ -45,6 +46,7 @@ impl Quota {
     const OWNER_UNCLAIMED: Self = Self::new(10, 25);
     const IMAGES: Self = Self::new(5_000, 4_096);
     const SOUNDS: Self = Self::new(2_000, 2_048);
+    const REPLIES: Self = Self::new(5_000, 4_096);
     const NETWORK_UNCLAIMED: Self = Self::new(250, 128);
     const CELL_UNCLAIMED: Self = Self::new(1_000, 512);
 
@@ -213,6 +215,8 @@ impl Attachments {
             (Quota::IMAGES, "the knowledge base")
         } else if new.owner == SOUNDS_OWNER {
             (Quota::SOUNDS, "the phone menu")
+        } else if new.owner == REPLIES_OWNER {
+            (Quota::REPLIES, "the list of canned replies")
         } else {
             (Quota::OWNER, "the customer")
         };
@@ -279,9 +283,7 @@ impl Attachments {
             } else if file.is_unclaimed && !written.conversation_id.is_empty() {
                 file.conversation_id.clone_from(&written.conversation_id);
             }
-            let is_asset = [IMAGES_OWNER, SOUNDS_OWNER].contains(&file.owner.as_str());
-            file.expires_wall_ms =
-                if is_asset { u64::MAX } else { file.expires_wall_ms.max(self.expiry(&file)) };
+            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(&file));
             writes.update(&found, &file);
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
@@ -292,7 +294,9 @@ impl Attachments {
     /// Returns when `file` expires if its period starts now.
     pub(crate) fn expiry(&self, file: &File) -> u64 {
         let now_ms = self.context.now_ms();
-        if !file.is_unclaimed {
+        if !file.is_unclaimed && file.is_asset() {
+            u64::MAX
+        } else if !file.is_unclaimed {
             DataClass::Files.expiry(now_ms)
         } else if file.is_early() {
             now_ms + UNCLAIMED_MS
@@ -472,7 +476,13 @@ impl Files for Attachments {
             return self.add_inline(writes, cell, &owner, file, ticket_id).await;
         }
         // The account has moved, and the ticket has stayed.
-        let stored = self.put_mail(address, &file.attachment.name, file.bytes.clone()).await?;
+        let mut description = content::describe_mail(&file.attachment.name);
+        if let Some(known) = content::file_type(&file.attachment.content_type) {
+            description.media_type = known.media_type;
+            description.name.clone_from(&file.attachment.name);
+        }
+        let grant = Grant { owner: Some(owner), ..Grant::default() };
+        let stored = self.store_checked(&grant, description, file.bytes.clone()).await?;
         self.keep(address, &stored.id, ticket_id).await.map(drop)
     }
 
@@ -528,6 +538,22 @@ impl PersonalData for Attachments {
                 model::delete(writes, file, now_ms);
             };
             self.change_owned(cell, &owner, delete).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes only names. A redacted file is deleted when its tickets release it.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let owner = model::owner_hash(&subject.identity);
+        let rename = |writes: &mut Transaction, found: &Stored<File>| {
+            let mut file = found.value.clone();
+            redaction.mask(&mut file.name);
+            if file != found.value {
+                writes.update(found, &file).use_reserve();
+            }
+        };
+        for cell in self.context.store.cells() {
+            self.change_owned(cell, &owner, rename).await?;
         }
         Ok(())
     }

@@ -12,7 +12,8 @@ use service_kit::{
 };
 
 use crate::files::record_id;
-use crate::model::{self, IMAGES_OWNER, SOUNDS_OWNER};
+use crate::handlers::PATH_MS;
+use crate::model::{self, IMAGES_OWNER, REPLIES_OWNER, SOUNDS_OWNER};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, MIB, content, settings};
 
@@ -27,6 +28,7 @@ fn owner_of(kind: AssetKind) -> &'static str {
     match kind {
         AssetKind::Image => IMAGES_OWNER,
         AssetKind::Sound => SOUNDS_OWNER,
+        AssetKind::ReplyFile => REPLIES_OWNER,
     }
 }
 
@@ -94,6 +96,17 @@ impl Attachments {
 
     fn assets_cell(&self) -> Result<u32, Refusal> {
         (self.context.cluster.first_cell()).ok_or_else(no_routing_config)
+    }
+
+    /// Returns a grant for the assets of a kind, which is valid for as long as a path.
+    fn asset_grant(&self, kind: AssetKind) -> Result<Grant, Refusal> {
+        let owner = Owner {
+            account: String::new(),
+            hash: owner_of(kind).to_owned(),
+            cells: vec![self.assets_cell()?],
+        };
+        let expires_wall_ms = self.context.now_ms() + PATH_MS;
+        Ok(Grant { owner: Some(owner), expires_wall_ms, ..Grant::default() })
     }
 
     /// Returns an asset's record. A local replica that has it answers without a quorum.
@@ -170,20 +183,39 @@ impl KeptFiles for Attachments {
                 ("image", content::INLINE_TYPES.to_vec(), "a PNG, JPEG, GIF or WebP image")
             }
             AssetKind::Sound => ("sound", vec!["audio/x-wav"], "a WAV file"),
+            AssetKind::ReplyFile => ("file", Vec::new(), "allowed"),
         };
         let types = types.into_iter().map(str::to_owned).collect();
         let description = self.describe(name, &bytes, types).await;
         let description =
             description.ok_or_else(|| not_allowed(format!("the file is not {expected}")))?;
-        let grant = Grant {
-            owner: Some(Owner {
-                account: String::new(),
-                hash: owner_of(kind).to_owned(),
-                cells: vec![self.assets_cell()?],
-            }),
-            ..Grant::default()
-        };
-        self.store_checked(&grant, description, bytes).await
+        self.store_checked(&self.asset_grant(kind)?, description, bytes).await
+    }
+
+    fn asset_upload_path(
+        &self,
+        kind: AssetKind,
+        name: &str,
+        bytes: u64,
+    ) -> Result<String, Refusal> {
+        self.settings()?.check_size(bytes)?;
+        Ok(self.sign(&Grant {
+            name: name.to_owned(),
+            size_bytes: bytes,
+            is_unclaimed: true,
+            is_draft: true,
+            ..self.asset_grant(kind)?
+        }))
+    }
+
+    fn asset_download_path(&self, kind: AssetKind, id: &str) -> Result<String, Refusal> {
+        Ok(self.sign(&Grant { attachment_id: id.to_owned(), ..self.asset_grant(kind)? }))
+    }
+
+    async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
+        let key = model::file_id(owner_of(kind), id);
+        let kept = self.keep_in(self.assets_cell()?, &key, "").await?;
+        kept.map(drop).ok_or_else(|| not_found(File::KIND, id))
     }
 
     async fn get_asset(&self, kind: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {

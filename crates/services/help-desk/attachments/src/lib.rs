@@ -7,7 +7,7 @@
 //! | `upload_check` | A test upload that stores nothing. |
 //! | `content` | Type detection, programs and file names. |
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
-//! | `kept` | The files of tickets, the images of articles and the sounds of phone menus. |
+//! | `kept` | The files of tickets and canned replies, the images of articles and the sounds of phone menus. |
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
 //! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |

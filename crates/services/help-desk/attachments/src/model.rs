@@ -19,6 +19,8 @@ pub(crate) const UNCLAIMED: &str = "unclaimed/";
 pub(crate) const IMAGES_OWNER: &str = "images";
 /// The owner of the sounds that callers hear.
 pub(crate) const SOUNDS_OWNER: &str = "sounds";
+/// The owner of the files of canned replies.
+pub(crate) const REPLIES_OWNER: &str = "replies";
 /// The attempts to delete a file's bytes.
 pub(crate) const REMOVAL_RETRY: RetryPolicy =
     RetryPolicy::fixed(10 * MINUTE_MS).with_window_ms(30 * DAY_MS);
@@ -65,6 +67,11 @@ impl File {
     /// Returns true for a file that a customer uploaded before they had a conversation.
     pub(crate) fn is_early(&self) -> bool {
         self.lacks_conversation() && !self.is_draft
+    }
+
+    /// Returns true for a file that belongs to no customer.
+    pub(crate) fn is_asset(&self) -> bool {
+        [IMAGES_OWNER, SOUNDS_OWNER, REPLIES_OWNER].contains(&self.owner.as_str())
     }
 
     /// Records that a message or a ticket uses the file.

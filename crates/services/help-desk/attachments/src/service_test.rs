@@ -637,6 +637,28 @@ async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn uploaded_asset_expires_unless_it_is_kept() {
+    let cluster = Cluster::start();
+    let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let mut ids = Vec::new();
+    for body in [b"kept", b"left"] {
+        let path = first.asset_upload_path(AssetKind::ReplyFile, "terms.txt", 4).unwrap();
+        let response = cluster.http("PUT", &path, body).await;
+        let stored: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
+        ids.push(stored["id"].as_str().unwrap().to_owned());
+    }
+    last.keep_asset(AssetKind::ReplyFile, &ids[0]).await.unwrap();
+    cluster.retain(365, 0).await;
+    cluster.clock.advance_ms(5_000 * DAY_MS);
+    sleep(Duration::from_secs(2)).await;
+    last.sweep().await.unwrap();
+    for (id, status) in ids.iter().zip([200, 404]) {
+        let path = last.asset_download_path(AssetKind::ReplyFile, id).unwrap();
+        assert_eq!(cluster.http("GET", &path, b"").await.status(), status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     let cluster = Cluster::start();
     let first = &cluster.nodes[0];

@@ -81,6 +81,10 @@ impl PersonalData for Others {
         self.0.lock().extend(subject.conversation_ids.clone());
         Ok(())
     }
+
+    async fn redact(&self, _: &DataSubject, _: &service_kit::Redaction) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 /// Agents see every customer, except those on the account `web-de`.
@@ -808,6 +812,10 @@ impl PersonalData for Translator {
         let id = hash_of(&subject.identity);
         let tombstone = self.context.store.get::<erasures::Tombstone>(1, &id).await?;
         *self.has_data.lock() = tombstone.is_none();
+        Ok(())
+    }
+
+    async fn redact(&self, _: &DataSubject, _: &service_kit::Redaction) -> Result<(), Refusal> {
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ use crate::v1::{self, InboxItem, InboxKind};
 
 /// How long a mention or a consultation gives access, in milliseconds.
 const ACCESS_MS: u64 = DAY_MS;
-const TEXT_BYTES_MAX: usize = 512;
+pub(crate) const TEXT_BYTES_MAX: usize = 512;
 const INBOX_ITEMS_MAX: u32 = 100;
 
 service_kit::entity!(|grant| Grant {

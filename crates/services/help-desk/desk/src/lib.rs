@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | `settings` | Dispositions, not-ready reasons and suggested tags. | the control group |
 //! | `replies` | Shared and personal canned replies. | the control group |
+//! | `reply_files` | Their files, which are assets of `attachments`. | the control group |
 //! | `portable` | Canned replies in imports and exports. | the control group |
 //! | `annotations` | A conversation's disposition and late notes. Its tags are its ticket's. | its cell |
 //! | `inbox` | Mentions and consultations. | the conversation's cell |
@@ -18,6 +19,7 @@ mod inbox;
 mod personal_data;
 mod portable;
 mod replies;
+mod reply_files;
 #[cfg(test)]
 mod service_test;
 mod settings;
@@ -53,7 +55,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     service_kit::use_links!(
         registry,
         context.links,
-        [conversation_privacy, conversation_tags, tickets]
+        [conversation_privacy, conversation_tags, kept_files, tickets]
     );
     let personal_data: Arc<dyn PersonalData> =
         Arc::new(personal_data::DeskData(context.store.clone()));
@@ -61,6 +63,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     context.links.personal_data.lock().push(link);
     let portable: Arc<dyn Portable> = Arc::new(portable::Replies(context.store.clone()));
     context.links.portable_replies.set(&portable);
+    registry.timers.push(Arc::new(reply_files::Sweeper(context.clone())));
     let desk = Desk {
         _portable: portable,
         _personal_data: personal_data,
@@ -73,6 +76,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
         directory::declare,
         inbox::declare,
         replies::declare,
+        reply_files::declare,
         settings::declare,
     ];
     registry.serve(&v1::SCHEMA, &handlers, desk);

@@ -1,4 +1,4 @@
-//! Exports and erases the annotations, mentions and consultations of a customer's conversations.
+//! Exports, erases and redacts the annotations, mentions and consultations of a customer's conversations.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,11 @@ use proto_api::v1::Refusal;
 use requests::conversation_grant_id;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity as _, Order, PersonalData, Scan, Store, Transaction, locate_conversation,
+    DataSubject, Entity as _, Order, PersonalData, Redaction, Scan, Store, Transaction,
+    locate_conversation, truncate,
 };
 
+use crate::inbox::TEXT_BYTES_MAX;
 use crate::stored::{Annotations, Grant};
 
 const CONCURRENT_READS: usize = 32;
@@ -82,6 +84,48 @@ impl PersonalData for DeskData {
         by_cell.retain(|_, writes| !writes.is_empty());
         for (cell, writes) in by_cell {
             self.0.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let redact_annotations = |annotations: &mut Annotations| {
+            redaction.mask(&mut annotations.summary);
+            annotations.late_notes.iter_mut().for_each(|note| redaction.mask(&mut note.text));
+        };
+        let redact_grant = |grant: &mut Grant| {
+            for invitation in grant.mention.iter_mut().chain(&mut grant.consultation) {
+                redaction.mask_excerpt(&mut invitation.text);
+            }
+        };
+        for found in self.read(subject).await? {
+            if let Some(annotations) = &found.annotations {
+                self.0.amend(found.cell, &annotations.id(), redact_annotations).await?;
+            }
+            for grant in &found.grants {
+                self.0.amend(found.cell, &grant.id(), redact_grant).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A mention shows the beginning of its note.
+    async fn change_note(
+        &self,
+        conversation_id: &str,
+        former: &str,
+        text: &str,
+    ) -> Result<(), Refusal> {
+        let change = |grant: &mut Grant| {
+            if let Some(mention) = &mut grant.mention
+                && mention.text.trim() == truncate(former, TEXT_BYTES_MAX).trim()
+            {
+                truncate(text, TEXT_BYTES_MAX).clone_into(&mut mention.text);
+            }
+        };
+        let found = self.read_one(conversation_id).await?;
+        for grant in &found.grants {
+            self.0.amend(found.cell, &grant.id(), change).await?;
         }
         Ok(())
     }

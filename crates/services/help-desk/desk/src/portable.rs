@@ -10,11 +10,13 @@ use service_kit::portable::{
 };
 use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Store, contended, not_allowed};
 
-use crate::replies::{SHORTCUT_CHARS_MAX, change, reply_id, validate_shortcut, validate_text};
+use crate::replies::{SHORTCUT_CHARS_MAX, change, reply_id, validate_content, validate_shortcut};
 use crate::stored::Reply;
 
 /// The limit of `CannedReply.text`.
 const TEXT_BYTES_MAX: usize = 8_192;
+/// The limit of `CannedReply.html`.
+const HTML_BYTES_MAX: usize = 16_384;
 
 pub(crate) struct Replies(pub(crate) Store);
 
@@ -34,7 +36,14 @@ impl Replies {
         let shortcut = shortcut_of(&reply.shortcut);
         validate_shortcut("shortcut", &shortcut)?;
         validate::max_bytes("text", &reply.text, TEXT_BYTES_MAX)?;
-        validate_text(&reply.text)?;
+        validate::max_bytes("html", &reply.html, HTML_BYTES_MAX)?;
+        let mut new = Reply {
+            shortcut: shortcut.clone(),
+            text: reply.text.clone(),
+            html: reply.html.clone(),
+            ..Reply::default()
+        };
+        validate_content(&new)?;
         let owner = match &reply.owner {
             None => "",
             Some(owner) if !owner.user.is_empty() => owner.user.as_str(),
@@ -47,7 +56,8 @@ impl Replies {
             Some(_) => return Err(not_allowed("a reply with another text has its shortcut")),
             None => {}
         }
-        let mut writes = change(&self.0, owner, &shortcut, Some(&reply.text)).await?;
+        owner.clone_into(&mut new.owner);
+        let mut writes = change(&self.0, owner, &shortcut, Some(&new)).await?;
         writes.require_absent::<Reply>(&reply_id(owner, &shortcut));
         if !is_dry {
             self.0.commit(CONTROL_GROUP, writes).await?.ok_or_else(contended)?;
@@ -75,9 +85,9 @@ impl Portable for Replies {
         let page = self.0.scan::<Reply>(CONTROL_GROUP, scan).await?;
         let mut items = Vec::new();
         for stored in page.items {
-            let Reply { owner, shortcut, text, .. } = stored.value;
+            let Reply { owner, shortcut, text, html, .. } = stored.value;
             let owner = (!owner.is_empty()).then(|| Staff { user: owner, ..Staff::default() });
-            items.push(Item::CannedReply(CannedReply { shortcut, text, owner }));
+            items.push(Item::CannedReply(CannedReply { shortcut, text, html, owner }));
         }
         Ok(Exported { items, next_cursor: page.next_cursor })
     }

@@ -9,8 +9,8 @@ use requests::errors::{RefusalExt as _, field_invalid, not_found, permission_den
 use requests::validate;
 use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored, Transaction, principal};
 
-use crate::stored::{Reply, ReplyUsage};
-use crate::{Desk, v1};
+use crate::stored::{NamedFile, Reply, ReplyUsage};
+use crate::{Desk, reply_files, v1};
 
 pub(crate) const SHORTCUT_CHARS_MAX: usize = 64;
 const SHARED_MAX: u64 = 500;
@@ -18,8 +18,11 @@ const PERSONAL_MAX: u64 = 100;
 /// Maximum total text of one user's replies. It keeps 1,000 users within about half of the control
 /// group's default quota.
 const PERSONAL_BYTES_MAX: u64 = 64 * 1024;
+/// Maximum total text of the shared replies, which every inbox loads.
+const SHARED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// The variables of a canned reply, apart from `attribute.NAME`.
-pub const VARIABLES: [&str; 3] = ["customer.name", "agent.name", "conversation.id"];
+pub const VARIABLES: [&str; 5] =
+    ["customer.first_name", "customer.name", "agent.first_name", "agent.name", "conversation.id"];
 
 /// Returns a reply's record ID. User names contain no slash.
 pub(crate) fn reply_id(owner: &str, shortcut: &str) -> String {
@@ -29,7 +32,16 @@ pub(crate) fn reply_id(owner: &str, shortcut: &str) -> String {
 service_kit::entity!(|reply| Reply {
     kind: "canned_reply",
     id: reply_id(&reply.owner, &reply.shortcut),
+    index_keys: Vec::from_iter(reply.files.iter().map(|file| file.id.clone())),
 });
+
+impl Reply {
+    /// Returns what the reply adds to its owner's total.
+    fn size_bytes(&self) -> u64 {
+        let files: usize = self.files.iter().map(|file| file.id.len() + file.name.len()).sum();
+        (self.text.len() + self.html.len() + files) as u64
+    }
+}
 
 service_kit::entity!(|usage| ReplyUsage {
     kind: "canned_reply_usage",
@@ -62,10 +74,13 @@ async fn owned_by(desk: &Desk, owner: &str) -> Result<Vec<v1::CannedReply>, Refu
     let from_leader = desk.context.store.scan_all::<Reply>(CONTROL_GROUP, scan);
     let found = desk.read_control(from_leader, |local| local.all::<Reply>()).await?;
     let owned = found.into_iter().filter(|reply| reply.value.owner == owner);
+    let file_to_api = |NamedFile { id, name }| v1::CannedFile { id, name };
     let to_api = |reply: Stored<Reply>| v1::CannedReply {
         shortcut: reply.value.shortcut,
         text: reply.value.text,
         shared: owner.is_empty(),
+        html: reply.value.html,
+        files: reply.value.files.into_iter().map(file_to_api).collect(),
     };
     Ok(owned.map(to_api).collect())
 }
@@ -78,10 +93,19 @@ async fn set(
     let reply = &request.reply.clone().unwrap_or_default();
     let owner = writable_owner(principal(call)?, reply.shared)?;
     validate_shortcut("reply.shortcut", &reply.shortcut)?;
-    validate_text(&reply.text)?;
+    let named = |file: &v1::CannedFile| NamedFile { id: file.id.clone(), name: file.name.clone() };
+    let reply = Reply {
+        owner: owner.to_owned(),
+        shortcut: reply.shortcut.clone(),
+        text: reply.text.clone(),
+        html: reply.html.clone(),
+        files: reply.files.iter().map(named).collect(),
+    };
+    validate_content(&reply)?;
     let store = &desk.context.store;
     let rule = || async {
-        let writes = change(store, owner, &reply.shortcut, Some(&reply.text)).await?;
+        let mut writes = change(store, owner, &reply.shortcut, Some(&reply)).await?;
+        reply_files::claim(&desk.context, &reply.files, &mut writes).await?;
         Ok((writes, v1::SetCannedReplyResponse {}))
     };
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await
@@ -102,12 +126,12 @@ async fn delete(
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
-/// Returns the writes that set a reply to `text`, or delete it if there is none.
+/// Returns the writes that replace a reply with `new`, or delete it if there is none.
 pub(crate) async fn change(
     store: &Store,
     owner: &str,
     shortcut: &str,
-    text: Option<&str>,
+    new: Option<&Reply>,
 ) -> Result<Transaction, Refusal> {
     // The totals are read first, so that their revision also guards the reply.
     let totals = store.get::<ReplyUsage>(CONTROL_GROUP, &reply_id(owner, "")).await?;
@@ -117,16 +141,14 @@ pub(crate) async fn change(
     owner.clone_into(&mut usage.owner);
     if let Some(old) = &old {
         usage.count = usage.count.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(old.value.text.len() as u64);
+        usage.bytes = usage.bytes.saturating_sub(old.value.size_bytes());
     }
     let mut writes = Transaction::default();
-    if let Some(text) = text {
+    if let Some(reply) = new {
         usage.count += 1;
-        usage.bytes += text.len() as u64;
+        usage.bytes += reply.size_bytes();
         check_limits(&usage)?;
-        let reply =
-            Reply { owner: owner.to_owned(), shortcut: shortcut.to_owned(), text: text.to_owned() };
-        writes.put(&reply).create_or_update(totals.as_ref(), &usage);
+        writes.put(reply).create_or_update(totals.as_ref(), &usage);
         return Ok(writes);
     }
     let (totals, _) = totals.zip(old).ok_or_else(|| not_found(Reply::KIND, shortcut))?;
@@ -142,6 +164,8 @@ fn check_limits(usage: &ReplyUsage) -> Result<(), Refusal> {
     let is_shared = usage.owner.is_empty();
     let (what, limit) = if is_shared && usage.count > SHARED_MAX {
         ("shared replies", SHARED_MAX)
+    } else if is_shared && usage.bytes > SHARED_BYTES_MAX {
+        ("bytes of shared replies", SHARED_BYTES_MAX)
     } else if !is_shared && usage.count > PERSONAL_MAX {
         ("personal replies", PERSONAL_MAX)
     } else if !is_shared && usage.bytes > PERSONAL_BYTES_MAX {
@@ -154,7 +178,7 @@ fn check_limits(usage: &ReplyUsage) -> Result<(), Refusal> {
 }
 
 /// Returns the owner of the shared or the caller's personal replies, if the caller may change them.
-fn writable_owner(caller: &Principal, shared: bool) -> Result<&str, Refusal> {
+pub(crate) fn writable_owner(caller: &Principal, shared: bool) -> Result<&str, Refusal> {
     match (caller.role(), shared) {
         (Role::Agent, true) => {
             Err(permission_denied("only supervisors and admins can change shared replies"))
@@ -178,18 +202,27 @@ pub(crate) fn validate_shortcut(field: &str, shortcut: &str) -> Result<(), Refus
     Err(field_invalid(field, problem))
 }
 
+/// Refuses an empty reply, and unknown variables.
+pub(crate) fn validate_content(reply: &Reply) -> Result<(), Refusal> {
+    if reply.files.is_empty() {
+        validate::text(&reply.text)?;
+    }
+    validate_variables("reply.text", &reply.text)?;
+    validate_variables("reply.html", &reply.html)
+}
+
 /// Refuses unknown variables, which would otherwise reach a customer as they are.
-pub(crate) fn validate_text(text: &str) -> Result<(), Refusal> {
-    validate::text(text)?;
+fn validate_variables(field: &str, text: &str) -> Result<(), Refusal> {
+    let is_foreign = |character: char| character.is_whitespace() || "<>{}".contains(character);
     let is_known = |name: &str| match name.strip_prefix("attribute.") {
-        Some(attribute) => !attribute.is_empty() && !attribute.contains(char::is_whitespace),
+        Some(attribute) => !attribute.is_empty() && !attribute.contains(is_foreign),
         None => VARIABLES.contains(&name),
     };
     let mut openings = text.split("{{").skip(1);
     if openings.all(|rest| rest.split_once("}}").is_some_and(|(name, _)| is_known(name))) {
         return Ok(());
     }
-    let problem = "has an unknown variable; use {{customer.name}}, {{agent.name}}, \
-                   {{conversation.id}} or {{attribute.NAME}}";
-    Err(field_invalid("reply.text", problem))
+    let known = VARIABLES.join("}}, {{");
+    let problem = ["has an unknown variable; use {{", &known, "}} or {{attribute.NAME}}"].concat();
+    Err(field_invalid(field, problem))
 }

@@ -158,7 +158,12 @@ fn strings(items: &[&str]) -> Vec<String> {
 fn set_reply(request_id: &str, shortcut: &str, text: &str, shared: bool) -> SetCannedReplyRequest {
     SetCannedReplyRequest {
         request_id: request_id.to_owned(),
-        reply: Some(CannedReply { shortcut: shortcut.to_owned(), text: text.to_owned(), shared }),
+        reply: Some(CannedReply {
+            shortcut: shortcut.to_owned(),
+            text: text.to_owned(),
+            shared,
+            ..CannedReply::default()
+        }),
     }
 }
 
@@ -279,6 +284,46 @@ async fn replies_are_validated_and_limited() {
     assert_eq!(desk.refused(COLLEAGUE, delete.clone()).await, ErrorReason::NotFound);
     desk.ok(OWNER, delete).await;
     desk.ok(OWNER, extra).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
+    let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+    let assets = Arc::new(service_testkit::MemoryAssets::default());
+    provide!(node, assets.clone(), [kept_files]);
+    crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+    node.serve_engine(&[declare_engine], node.context.store.clone());
+    let desk = Fixture { node };
+    let id = "a".repeat(64);
+    let with_file = |request_id: &str| {
+        let mut request = set_reply(request_id, "terms", "Our terms", false);
+        let file = CannedFile { id: id.clone(), name: "terms.pdf".to_owned() };
+        request.reply.as_mut().unwrap().files.push(file);
+        request
+    };
+    assert_eq!(desk.refused(OWNER, with_file("a")).await, ErrorReason::NotFound);
+    assets.stored.lock().insert(id.clone(), "terms".into());
+    desk.ok(OWNER, with_file("b")).await;
+    let download = GetCannedReplyDownloadRequest {
+        shortcut: "terms".to_owned(),
+        shared: false,
+        file_id: id.clone(),
+    };
+    assert_eq!(desk.refused(COLLEAGUE, download).await, ErrorReason::NotFound);
+
+    let sweep = || async {
+        let sweeper = crate::reply_files::Sweeper(desk.context.clone());
+        for _ in 0..2 {
+            let records = desk.memory.groups[0].records();
+            for due in Vec::from_iter(records.of_kind("canned_reply_file")) {
+                service_kit::Timer::fire(&sweeper, service_kit::CONTROL_GROUP, &due).await.unwrap();
+            }
+        }
+        assets.stored.lock().len()
+    };
+    assert_eq!(sweep().await, 1);
+    desk.ok(OWNER, set_reply("c", "terms", "No file", false)).await;
+    assert_eq!(sweep().await, 0);
 }
 
 #[tokio::test(start_paused = true)]

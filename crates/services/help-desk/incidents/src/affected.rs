@@ -19,7 +19,7 @@ use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
     Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, HOUR_MS, MINUTE_MS,
-    PersonalData, Scan, Snapshot, Stored, Timer, Transaction, locales,
+    PersonalData, Redaction, Scan, Snapshot, Stored, Timer, Transaction, locales,
 };
 
 use crate::notices::{self, VisibleIncident};
@@ -336,6 +336,11 @@ impl PersonalData for Service {
             writes.delete::<Affected>(&found.id());
             self.context.store.commit(cell, writes).await?;
         }
+        Ok(())
+    }
+
+    /// An incident names conversations, and has none of their text.
+    async fn redact(&self, _: &DataSubject, _: &Redaction) -> Result<(), Refusal> {
         Ok(())
     }
 }

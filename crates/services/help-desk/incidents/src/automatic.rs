@@ -2,6 +2,9 @@
 //!
 //! An [`Outage`] record exists from the failure until its recovery has been handled, so nothing is
 //! written while all is well, and an incident that staff resolved early is not opened again.
+//!
+//! The other sites serve the customers of a lost site, so its incident has a notice for customers
+//! only if some of their data has no quorum left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +12,9 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, Event, Stored, Timer, Transaction};
+use service_kit::{
+    CONTROL_GROUP, ClusterNode, Entity as _, Event, Stored, Timer, Transaction, ask_groups,
+};
 use tokio::time::Instant;
 
 use crate::edit::Edit;
@@ -96,7 +101,7 @@ fn site_changes(nodes: &[ClusterNode], outages: Vec<Stored<Outage>>) -> Vec<(Str
     changes.collect()
 }
 
-fn details(source: &Source) -> IncidentDetails {
+fn details(source: &Source, affects_customers: bool) -> IncidentDetails {
     let mut scope = IncidentScope::default();
     let title = if source.site.is_empty() {
         scope.accounts.push(source.account.clone());
@@ -110,7 +115,7 @@ fn details(source: &Source) -> IncidentDetails {
         kind: IncidentKind::TechnicalFault.into(),
         severity: Severity::Major.into(),
         scope: Some(scope),
-        notice: Some(Notice::default()),
+        notice: affects_customers.then(Notice::default),
         ..IncidentDetails::default()
     }
 }
@@ -118,6 +123,16 @@ fn details(source: &Source) -> IncidentDetails {
 pub(crate) struct OutageTimer(pub(crate) Arc<Service>);
 
 impl OutageTimer {
+    /// Returns true if the source is a channel, or if a cell does not answer.
+    async fn affects_customers(&self, source: &Source) -> bool {
+        if source.site.is_empty() {
+            return true;
+        }
+        let store = &self.0.context.store;
+        let probe = |cell| store.get::<Outage>(cell, Outage::KIND);
+        !ask_groups(&store.cells(), probe).await.missing_cells.is_empty()
+    }
+
     /// Returns the change that makes the source's newest incident reflect its health.
     async fn change(&self, source: Source, is_down: bool) -> Result<Option<Edit>, Refusal> {
         let service = &*self.0;
@@ -141,11 +156,17 @@ impl OutageTimer {
                 if details.ends_wall_ms <= edit.now_ms {
                     details.ends_wall_ms = 0;
                 }
+                // This outage may be worse than the last one, or milder. A notice that staff wrote stays.
+                let is_standard = details.notice.iter().all(|notice| *notice == Notice::default());
+                if is_standard && !source.site.is_empty() {
+                    details.notice = self.affects_customers(&source).await.then(Notice::default);
+                }
                 edit.open(store, "Down again.").await?;
                 Some(edit)
             }
             _ => {
-                let mut edit = Edit::create(service, details(&source), None).await?;
+                let details = details(&source, self.affects_customers(&source).await);
+                let mut edit = Edit::create(service, details, None).await?;
                 edit.record.source = Some(source);
                 edit.open(store, "").await?;
                 Some(edit)

@@ -149,7 +149,11 @@ impl Edit {
     /// Opens or reopens the incident, and applies the playbook that its details name.
     pub(crate) async fn open(&mut self, store: &Store, text: &str) -> Result<(), Refusal> {
         if !self.record.has_opened {
-            (self.record.has_opened, self.record.opened_wall_ms) = (true, self.now_ms);
+            self.record.has_opened = true;
+            self.record.opened_wall_ms = match self.record.details().starts_wall_ms {
+                0 => self.now_ms,
+                starts_ms => starts_ms.min(self.now_ms),
+            };
         }
         self.record.resolved_wall_ms = 0;
         self.record.resolution.clear();

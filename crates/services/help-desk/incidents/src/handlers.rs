@@ -7,7 +7,7 @@ use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
 use service_kit::{
-    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision,
+    CONTROL_GROUP, DAY_MS, Entity, Page, Scan, account_config, agent_profile, check_revision,
     invalid_page_token, locales, not_allowed, principal, queue_config,
 };
 use types::routing_config::{AgentProfile, RoutingConfig};
@@ -24,6 +24,8 @@ const ACTIVE_MAX: usize = 50;
 const NOTES_MAX: usize = 500;
 const SCRIPTS_MAX: usize = 50;
 const PAGE_ITEMS: u32 = 50;
+/// How long ago an incident can have started when staff enter its start.
+const START_AGE_DAYS_MAX: u64 = 7;
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::OpenIncidentRequest => open(service, request, call).await,
@@ -94,10 +96,22 @@ async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
     Err(too_many(what, ACTIVE_MAX))
 }
 
+/// Refuses a start so long ago that it is probably mistyped. The customers of all the mail that has
+/// waited since then would receive the notice.
+fn check_start(details: &IncidentDetails, now_ms: u64) -> Result<(), Refusal> {
+    let earliest_ms = now_ms.saturating_sub(START_AGE_DAYS_MAX * DAY_MS);
+    if (1..earliest_ms).contains(&details.starts_wall_ms) {
+        let problem = format!("must be at most {START_AGE_DAYS_MAX} days ago");
+        return Err(field_invalid("details.starts_wall_ms", problem));
+    }
+    Ok(())
+}
+
 /// Opens an incident that is not open yet, or schedules it if it starts later.
 async fn confirm(service: &Service, edit: &mut Edit, caller: &Principal) -> Result<(), Refusal> {
     let details = edit.record.details();
     playbooks::find(service, caller, &details.playbook).await?;
+    check_start(&details, edit.now_ms)?;
     if details.starts_wall_ms <= edit.now_ms {
         return edit.open(&service.context.store, "").await;
     }
@@ -180,6 +194,10 @@ async fn update(
         if after.starts_wall_ms > edit.now_ms {
             let problem = "cannot be in the future, because the incident is open";
             return Err(field_invalid("details.starts_wall_ms", problem));
+        }
+        if after.starts_wall_ms != before.starts_wall_ms && after.starts_wall_ms != 0 {
+            check_start(after, edit.now_ms)?;
+            edit.record.opened_wall_ms = after.starts_wall_ms;
         }
         if before.playbook != after.playbook {
             playbooks::replace(service, &mut edit, caller, &after.playbook).await?;

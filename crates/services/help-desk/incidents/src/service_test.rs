@@ -471,10 +471,44 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
     fixture.run_for(9).await;
     assert_eq!(fixture.states().await, []);
     fixture.run_for(4).await;
-    assert_eq!(fixture.incidents().await[0].down_site, "fra");
+    let incident = fixture.incidents().await.remove(0);
+    assert_eq!(incident.down_site, "fra");
+    assert_eq!(incident.details.unwrap().notice, None, "the other sites serve its customers");
     fixture.cluster.nodes.lock()[1].is_reachable = true;
     fixture.run_for(13).await;
     assert_eq!(fixture.states().await, [IncidentState::Resolved]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn customers_hear_of_a_lost_site_if_a_cell_has_no_quorum() {
+    let fixture = Fixture::start();
+    *fixture.cluster.nodes.lock() = vec![ClusterNode { site: "fra".into(), ..Default::default() }];
+    // The later outages reopen the first one's incident.
+    for has_quorum in [false, true, false] {
+        fixture.memory.groups[2].set_quorum(has_quorum);
+        fixture.cluster.nodes.lock()[0].is_reachable = false;
+        fixture.run_for(30).await;
+        let notice = fixture.incidents().await.remove(0).details.unwrap().notice;
+        assert_eq!(notice.is_some(), !has_quorum);
+        fixture.memory.groups[2].set_quorum(true);
+        fixture.cluster.nodes.lock()[0].is_reachable = true;
+        fixture.run_for(30).await;
+        assert_eq!(fixture.states().await, [IncidentState::Resolved]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn incident_counts_from_a_recent_start_that_can_be_corrected() {
+    let fixture = Fixture::start();
+    let now_ms = fixture.now_ms();
+    let since = |starts_wall_ms| IncidentDetails { starts_wall_ms, ..details(QUEUE) };
+    let mistyped = open_request(since(now_ms - 8 * DAY_MS));
+    assert_eq!(fixture.refused(mistyped).await, ErrorReason::FieldInvalid);
+
+    fixture.open(since(now_ms - DAY_MS)).await;
+    assert_eq!(fixture.incidents().await[0].opened_wall_ms, now_ms - DAY_MS);
+    fixture.update(|details| details.starts_wall_ms = now_ms - 60_000).await;
+    assert_eq!(fixture.incidents().await[0].opened_wall_ms, now_ms - 60_000);
 }
 
 #[tokio::test(start_paused = true)]

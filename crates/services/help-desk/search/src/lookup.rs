@@ -9,12 +9,12 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, message_malformed, refusal};
 use requests::limits;
-use service_kit::{PeerHandler, Search, SearchHit, SearchQuery, group_name};
+use service_kit::{PeerHandler, Search, SearchHit, SearchHits, SearchQuery, group_name};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Service;
 use crate::model::HITS_MAX;
-use crate::stored::{Filter, IndexHit, IndexHits, IndexQuery};
+use crate::stored::{Filter, IndexHit, IndexHits, IndexQuery, Positions};
 
 /// The name of the peer method.
 pub(crate) const METHOD: &str = "search.query";
@@ -80,7 +80,7 @@ impl PeerHandler for Service {
 
 #[async_trait::async_trait]
 impl Search for Service {
-    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal> {
+    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<SearchHits, Refusal> {
         let filters = query.filters.iter().cloned();
         let query = IndexQuery {
             cell,
@@ -88,9 +88,13 @@ impl Search for Service {
             text: query.text.clone(),
             filters: filters.map(|terms| Filter { terms }).collect(),
             limit: query.limit.min(HITS_MAX) as u32,
+            positions: query
+                .positions
+                .clone()
+                .map(|range| Positions { start: range.start, end: range.end }),
         };
-        let hits = self.lookup(query).await?.hits.into_iter();
-        let hit = |IndexHit { id, score }| SearchHit { id, score };
-        Ok(hits.map(hit).collect())
+        let IndexHits { hits, total, .. } = self.lookup(query).await?;
+        let hit = |IndexHit { id, score, position }| SearchHit { id, score, position };
+        Ok(SearchHits { hits: hits.into_iter().map(hit).collect(), total })
     }
 }

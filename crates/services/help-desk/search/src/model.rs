@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fulltext::{Hit, Index, Query, Recent};
+use fulltext::{Hit, Index, Listing, Query, Recent};
 
 use crate::stored::{IndexHit, IndexHits, IndexQuery};
 
@@ -33,19 +33,21 @@ impl View {
         Self { is_outdated: true, ..self }
     }
 
-    /// Returns the hits, best first.
+    /// Returns the hits in the query's order.
     pub(crate) fn search(&self, query: &IndexQuery) -> Result<IndexHits, fulltext::Error> {
         let filters = Vec::from_iter(query.filters.iter().map(|filter| filter.terms.clone()));
-        let found = self.index.search_with(
-            &self.recent,
-            &Query {
-                text: &query.text,
-                any_word: false,
-                filters: &filters,
-                limit: (query.limit as usize).min(HITS_MAX),
-            },
-        )?;
-        let hits = found.into_iter().map(|Hit { id, score }| IndexHit { id, score });
-        Ok(IndexHits { hits: hits.collect(), outdated: self.is_outdated })
+        let wanted = Query {
+            text: &query.text,
+            any_word: false,
+            filters: &filters,
+            limit: (query.limit as usize).min(HITS_MAX),
+        };
+        let Listing { hits, total } = match query.positions {
+            Some(range) => self.index.list(&self.recent, &wanted, range.start..range.end)?,
+            None => Listing { hits: self.index.search_with(&self.recent, &wanted)?, total: 0 },
+        };
+        let hit = |Hit { id, score, position }| IndexHit { id, score, position };
+        let hits = hits.into_iter().map(hit).collect();
+        Ok(IndexHits { hits, total, outdated: self.is_outdated })
     }
 }

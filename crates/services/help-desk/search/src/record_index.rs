@@ -27,7 +27,7 @@ use crate::indexes::{Demand, Failure, Indexer, blocking};
 use crate::model::View;
 
 /// Changing this rebuilds every directory. It must change with the terms of any source's documents.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 /// The number of records after which an update commits and ends. They take about a second.
 const BATCH_RECORDS: usize = 4_096;
 /// The number of IDs that one update checks against the store.
@@ -80,7 +80,8 @@ struct Pending {
 }
 
 fn document<'a>(id: &'a str, content: &'a SearchDocument) -> Document<'a> {
-    Document { id, title: &content.title, text: &content.text, filters: &content.filters }
+    let SearchDocument { title, text, filters, position } = content;
+    Document { id, title, text, filters, position: *position }
 }
 
 /// An open index. An update can be abandoned at any read, and the next one continues its work.

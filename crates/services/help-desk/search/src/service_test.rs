@@ -162,8 +162,9 @@ impl Fixture {
             text: text.to_owned(),
             filters: Vec::new(),
             limit,
+            positions: None,
         };
-        let hits = self.service.query(1, &query).await?;
+        let hits = self.service.query(1, &query).await?.hits;
         Ok(sorted(hits.into_iter().map(|hit| hit.id)))
     }
 }

@@ -14,7 +14,7 @@ pub(crate) const TABLE: ExportTable = ExportTable {
 
 fn days(survey: &Survey) -> Vec<u64> {
     let answered_ms = survey.answered_wall_ms;
-    Vec::from_iter((answered_ms != 0).then_some(answered_ms / DAY_MS))
+    Vec::from_iter((answered_ms != 0 && !survey.is_sample()).then_some(answered_ms / DAY_MS))
 }
 
 /// Returns the keys by which the export finds a survey.

@@ -15,7 +15,7 @@ use crate::{Surveys, link};
 
 /// The delay of an invitation, so that it follows the last reply.
 pub(crate) const INVITATION_DELAY_MS: u64 = 3_000;
-/// The further delay of a mail, during which staff can undo the reply that resolved its ticket.
+/// The further delay, during which staff can undo the resolution.
 pub(crate) const UNDO_MS: u64 = 10_000;
 /// How many of a ticket's latest conversations are searched for the one with its last reply.
 const CONVERSATIONS_MAX: usize = 5;
@@ -123,14 +123,12 @@ impl Surveys {
             }
             // The count of the earlier surveys must last as long as they do.
             if survey.earlier_surveys != 0 {
-                survey.expires_wall_ms = DataClass::Transcripts.expiry(survey.closes_wall_ms);
+                survey.expires_wall_ms = DataClass::Tickets.expiry(survey.closes_wall_ms);
             }
         }
         writes.create_or_update(stored.as_ref(), &survey);
         if !survey.is_invited && self.settings(&survey.account)?.invitations {
-            let channel = self.context.links.channels.get()?.info(&survey.account);
-            let undo_ms = if channel.is_some_and(|channel| channel.is_email) { UNDO_MS } else { 0 };
-            let due_ms = self.context.now_ms() + undo_ms + INVITATION_DELAY_MS;
+            let due_ms = self.context.now_ms() + UNDO_MS + INVITATION_DELAY_MS;
             writes.put(&Task::new(id, Step::Invite, due_ms));
         }
         Ok(writes)

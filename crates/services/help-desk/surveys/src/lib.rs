@@ -8,6 +8,7 @@
 //! | `invitations` | Whether a customer is asked, and the messages that they receive. |
 //! | `reports`, `settings` | The staff's RPCs. |
 //! | `personal_data` | Export and erasure. |
+//! | `sample` | The surveys of the sample history. |
 //! | `export_table` | The table of the scheduled data export. |
 //!
 //! A customer is asked once for each resolved ticket. A visitor who is present at the end of a live
@@ -26,6 +27,7 @@ mod link;
 mod model;
 mod personal_data;
 mod reports;
+mod sample;
 #[cfg(test)]
 mod service_test;
 mod settings;
@@ -33,7 +35,7 @@ mod tasks;
 
 use std::sync::Arc;
 
-use service_kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+use service_kit::{PersonalData, Registry, SampleSurveys, ServiceContext, StaffDirectory};
 
 service_kit::include_messages!("antiphon.surveys", stored);
 
@@ -51,6 +53,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (service.context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     service.context.links.export_tables.lock().push(export_table::TABLE);
+    service.context.links.sample_surveys.set(&(service.clone() as Arc<dyn SampleSurveys>));
     tasks::register(&service, registry);
     registry.serve(&v1::SCHEMA, &[answers::declare, reports::declare, settings::declare], service);
 }

@@ -171,7 +171,7 @@ impl Survey {
     ) {
         if self.answered_wall_ms == 0 {
             self.answered_wall_ms = given_ms;
-            self.expires_wall_ms = DataClass::Transcripts.expiry(self.closes_wall_ms.max(now_ms));
+            self.expires_wall_ms = DataClass::Tickets.expiry(self.closes_wall_ms.max(now_ms));
         }
         let has_new_score = before.score != self.score;
         let has_late_comment = before.needs_follow_up && before.comment != self.comment;

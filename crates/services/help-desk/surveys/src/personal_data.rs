@@ -4,7 +4,7 @@
 
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
+use service_kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, Transaction};
 
 use crate::Surveys;
 use crate::stored::{QuietPeriod, Step, Survey, Task};
@@ -68,6 +68,17 @@ impl PersonalData for Surveys {
                 writes.delete::<QuietPeriod>(&key);
                 store.commit(cell, writes).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// The ticket for a bad score repeats the survey's comment.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = Scan::index_key(Survey::KIND, &subject.identity.index_key());
+        for (cell, survey) in store.scan_cells::<Survey>(scan).await? {
+            let redact = |survey: &mut Survey| redaction.mask(&mut survey.comment);
+            store.amend(cell, &survey.id(), redact).await?;
         }
         Ok(())
     }

@@ -120,6 +120,7 @@ impl<'a> Selection<'a> {
         Ok(v1::Survey {
             about_ticket: model::is_ticket(&survey.id),
             answers: Some(survey.answers()),
+            sample: survey.is_sample(),
             survey_id: survey.id,
             answered_wall_ms: survey.answered_wall_ms,
             account: survey.account,

@@ -19,6 +19,22 @@ impl FieldChange {
     }
 }
 
+impl NotificationKind {
+    /// The kinds that followers receive, the most important one first.
+    pub const FOR_FOLLOWERS: [Self; 5] = [
+        Self::FollowedMerge,
+        Self::FollowedMessage,
+        Self::FollowedReply,
+        Self::FollowedNote,
+        Self::FollowedStatus,
+    ];
+
+    /// Returns true for the news of a followed ticket.
+    pub fn is_for_followers(self) -> bool {
+        Self::FOR_FOLLOWERS.contains(&self)
+    }
+}
+
 impl TicketEntry {
     /// Returns the start of the text as one line, or else the first file's name.
     pub fn excerpt(&self) -> String {
@@ -62,6 +78,28 @@ impl TicketEntry {
                 Some(NotificationKind::StatusChanged)
             }
             _ => None,
+        }
+    }
+
+    /// Returns the followers' notification for this entry. `customer_sequence` is the latest inbound
+    /// message that asks for attention, which an out-of-office reply does not.
+    pub fn news_for_followers(&self, customer_sequence: u32) -> Option<NotificationKind> {
+        let status = self.changes.iter().find(|change| change.field == "status");
+        let is_start = |change: &FieldChange| change.from == "new" && change.to == "open";
+        match self.kind() {
+            EntryKind::Merged => Some(NotificationKind::FollowedMerge),
+            EntryKind::Comment => match self.actor_kind() {
+                ActorKind::Customer if self.sequence == customer_sequence => {
+                    Some(NotificationKind::FollowedMessage)
+                }
+                _ if !self.copied_from.is_empty() => None,
+                ActorKind::Staff if self.public => Some(NotificationKind::FollowedReply),
+                ActorKind::Staff => Some(NotificationKind::FollowedNote),
+                _ => None,
+            },
+            _ => {
+                status.filter(|change| !is_start(change)).map(|_| NotificationKind::FollowedStatus)
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! The `tickets` service stores them and serves their RPCs. Nothing here reads a store or a clock.
 
 mod entry;
+mod inverse;
 mod recipients;
 mod rules;
 mod settings;
@@ -15,7 +16,7 @@ pub use recipients::Correspondents;
 pub use settings::TIER_MAX;
 pub use targets::Targets;
 pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
-pub use variables::{RULE_VARIABLES, fill_variables};
+pub use variables::{RULE_VARIABLES, fill_named, fill_variables, signing_name};
 
 service_kit::include_messages!("antiphon.tickets");
 

@@ -43,6 +43,17 @@ impl Ticket {
         self.assignee.is_empty() || self.released
     }
 
+    /// Returns true if the customer waits for a person's reply outside a live chat.
+    pub fn waits_for_staff(&self) -> bool {
+        let is_due = self.is_active() && self.status() != TicketStatus::Pending;
+        is_due && self.awaits_reply && !self.live && !self.with_bot
+    }
+
+    /// Returns the users whose view of followed tickets has this one.
+    pub fn active_followers(&self) -> &[String] {
+        if self.is_active() { &self.followers } else { &[] }
+    }
+
     /// Sets how the customer is reached: through the account's adapter, or else as `otherwise`.
     pub fn connect(&mut self, adapter: Option<&ChannelInfo>, otherwise: TicketChannel) {
         self.set_channel(match adapter {

@@ -128,8 +128,7 @@ impl Counter<'_> {
         cache: &mut CallerCache,
     ) -> Result<Tally, Refusal> {
         let mut tally = Tally::default();
-        if criteria.filter.mentioned {
-            let tickets = scan::mentioning(self.records, &criteria.user)?;
+        if let Some(tickets) = scan::personal(self.records, criteria)? {
             tally.found = tickets.iter().filter(|record| criteria.contains(record)).count();
             return Ok(tally);
         }

@@ -69,6 +69,7 @@ fn topic_of(kind: NotificationKind) -> NotificationTopic {
         NotificationKind::SlaWarning | NotificationKind::SlaBreached => NotificationTopic::Sla,
         NotificationKind::Rule => NotificationTopic::Rules,
         NotificationKind::CustomerReplied => NotificationTopic::Replies,
+        kind if kind.is_for_followers() => NotificationTopic::Following,
         _ => NotificationTopic::Other,
     }
 }

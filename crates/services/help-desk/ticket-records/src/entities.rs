@@ -16,9 +16,10 @@ use service_kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, Order, Sca
 
 use crate::model;
 use crate::stored::{
-    Audience, CopyCursor, EntryRecord, EnvelopeRecord, Exchange, Job, JobKind, LatestTicket,
-    MailThread, MergeCursor, Notification, Payouts, ReplyAddress, Rescan, Restatement,
-    RoutingState, SavedViews, Signature, SyncTask, TicketRecord,
+    Audience, CopyCursor, EntryRecord, EnvelopeRecord, Exchange, Followers, Job, JobKind,
+    LatestTicket, MailThread, MergeCursor, Notification, Payouts, RedactionJob, ReplyAddress,
+    Rescan, Restatement, RoutingState, SavedViews, Signature, SignatureTemplate, SyncTask,
+    TicketRecord,
 };
 use crate::v1::{
     ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, Ticket, TicketEntry,
@@ -32,15 +33,15 @@ pub const SINGLETON_ID: &str = "cell";
 /// How long a compensation without approval counts toward its customer's limit.
 pub const PAYOUT_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The largest time that fits a position.
-const TIME_MAX: u64 = 9_999_999_999_999;
+pub(crate) const TIME_MAX: u64 = 9_999_999_999_999;
 /// Added to the time in the position of a waiting live chat. Other times are below it.
 const PINNED_TIME: u64 = TIME_MAX / 2;
 /// The character with which a segment starts.
 pub(crate) const SEGMENT_MARK: char = '~';
 /// The length of a segment after its mark.
 pub(crate) const SEGMENT_DIGITS: usize = 12;
-/// The number of a record's 32 keys that dimensions may take. With 16 tags, they need at most 28.
-const DIMENSION_KEYS_MAX: usize = 28;
+/// The number of a record's 32 keys that dimensions may take. With 16 tags, they need at most 29.
+const DIMENSION_KEYS_MAX: usize = 29;
 const _: () = assert!(DIMENSION_KEYS_MAX < records::limits::INDEX_KEYS_MAX);
 /// The number of users other than the assignee whose lists have a ticket in a hidden segment.
 const INVOLVED_KEYS_MAX: usize = 8;
@@ -54,6 +55,8 @@ pub enum Dimension<'a> {
     Oldest,
     /// The tickets whose SLA clock runs. Their positions sort by deadline.
     Due,
+    /// The tickets that [wait for staff](Ticket::waits_for_staff). Their positions sort by that wait.
+    Waiting,
     /// The tickets that are problems.
     Problems,
     /// The tickets that have missed a deadline.
@@ -87,6 +90,7 @@ impl Dimension<'_> {
             Self::All => ('a', ""),
             Self::Oldest => ('l', ""),
             Self::Due => ('w', ""),
+            Self::Waiting => ('g', ""),
             Self::Problems => ('q', ""),
             Self::Breached => ('b', ""),
             Self::Escalated => ('e', ""),
@@ -110,8 +114,11 @@ impl Dimension<'_> {
 
     /// Returns true if the keys have a segment. A backlog can be in these dimensions as a whole.
     pub(crate) fn has_segments(self) -> bool {
-        use Dimension::{All, Breached, Due, Escalated, Oldest, Spam, Tag, Type};
-        matches!(self, All | Oldest | Due | Breached | Escalated | Spam | Tag(_) | Type(_))
+        use Dimension::{All, Breached, Due, Escalated, Oldest, Spam, Tag, Type, Waiting};
+        matches!(
+            self,
+            All | Oldest | Due | Waiting | Breached | Escalated | Spam | Tag(_) | Type(_)
+        )
     }
 
     /// Returns a ticket's position. Lists show the highest first.
@@ -120,6 +127,7 @@ impl Dimension<'_> {
         let pinned = if is_waiting_chat { PINNED_TIME } else { 0 };
         let time = match self {
             Self::Due => TIME_MAX.saturating_sub(ticket.deadline_ms()),
+            Self::Waiting => TIME_MAX.saturating_sub(ticket.waiting_since_wall_ms),
             Self::Oldest => pinned + PINNED_TIME.saturating_sub(ticket.created_wall_ms),
             _ => pinned + ticket.updated_wall_ms.min(PINNED_TIME),
         };
@@ -151,6 +159,7 @@ fn dimension_keys(record: &TicketRecord) -> Vec<String> {
     let customer = customer_key(&ticket.identity());
     let optional = [
         (ticket.deadline_ms() != 0, Dimension::Due),
+        (ticket.waits_for_staff(), Dimension::Waiting),
         (ticket.problem, Dimension::Problems),
         (ticket.spam, Dimension::Spam),
         (ticket.is_breached(), Dimension::Breached),
@@ -267,6 +276,11 @@ pub fn user_prefix(user: &str) -> String {
     format!("user/{user}\t")
 }
 
+/// Returns the index prefix of the tickets that a user follows.
+pub(crate) fn follower_prefix(user: &str) -> String {
+    format!("{user}\t")
+}
+
 /// Returns the index prefix of the notifications that mention a user.
 pub(crate) fn mention_prefix(user: &str) -> String {
     format!("mention/{user}\t")
@@ -312,7 +326,11 @@ impl TicketRecord {
 
     /// Returns the values that decide which staff see the ticket.
     pub fn audience(&self) -> Audience {
-        let ticket = self.ticket();
+        self.audience_of(self.ticket())
+    }
+
+    /// Like [`Self::audience`], while an edit holds the ticket outside the record.
+    pub fn audience_of(&self, ticket: &Ticket) -> Audience {
         Audience {
             account: ticket.account.clone(),
             queue: ticket.queue.clone(),
@@ -495,9 +513,23 @@ service_kit::entity!(|restatement| Restatement {
 
 service_kit::entity!(|cursor| MergeCursor { kind: "ticket_merge", id: cursor.id.clone() });
 
+service_kit::entity!(|followers| Followers {
+    kind: "ticket_followers",
+    id: parts_prefix(&followers.ticket_id),
+    index_keys: {
+        let prefixes = followers.users.iter().map(|user| follower_prefix(user));
+        prefixes.map(|prefix| format!("{prefix}{:013}", followers.wall_ms)).collect()
+    },
+});
+
 service_kit::entity!(|latest| LatestTicket {
     kind: "ticket_latest",
     id: latest.customer_key.clone(),
+});
+
+service_kit::entity!(|template| SignatureTemplate {
+    kind: "mailbox_signature",
+    id: template.account.clone(),
 });
 
 service_kit::entity!(|signature| Signature {
@@ -574,6 +606,13 @@ service_kit::entity!(|job| Job {
         JobKind::FollowTicket | JobKind::Merge => 0,
         _ => job.created_wall_ms + 30 * DAY_MS,
     },
+});
+
+service_kit::entity!(|job| RedactionJob {
+    kind: service_kit::redaction::REDACTION_JOB,
+    reserved: true,
+    id: job.id.clone(),
+    due_at_ms: job.due_wall_ms,
 });
 
 service_kit::entity!(|views| SavedViews { kind: "ticket_views", id: views.owner.clone() });

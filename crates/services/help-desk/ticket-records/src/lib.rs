@@ -7,12 +7,14 @@
 //!   as the [`settings`]. [`check`] validates values against it.
 //! - Parts of a ticket: [`clock`], [`mail`], `routing` and `imported`.
 //! - Views: [`criteria`] selects tickets, [`scan`] reads a page of them, and [`counts`] counts them.
+//!   [`backlog`] has the wallboard's figures.
 //! - Automation: [`rules`] and their [`conditions`].
-//! - Staff: `absence`, `presence`, [`agent_payouts`], and the [`digest`] of their notifications.
+//! - Staff: `absence`, `presence`, [`drafts`], [`agent_payouts`], and the [`digest`] of their notifications.
 //! - Customers: `blocks` and [`reply_address`].
 
 mod absence;
 pub mod agent_payouts;
+pub mod backlog;
 mod blocks;
 pub mod check;
 pub mod clock;
@@ -20,6 +22,7 @@ pub mod conditions;
 pub mod counts;
 pub mod criteria;
 pub mod digest;
+pub mod drafts;
 pub mod entities;
 mod imported;
 pub mod mail;
@@ -30,6 +33,7 @@ mod routing;
 pub mod rules;
 pub mod scan;
 pub mod settings;
+pub mod signature;
 
 use ticket_model::v1;
 

@@ -22,8 +22,8 @@ pub struct ComposedMail {
     pub headers: MailHeaders,
     /// What the entry stores besides the headers.
     pub parts: MailParts,
-    /// Its HTML, if that is small and must be stored together with the entry.
-    pub small_body: Option<service_kit::SmallFile>,
+    /// What must be stored together with the entry: its HTML if that is small, and its logo.
+    pub small_files: Vec<service_kit::SmallFile>,
     /// What the channel needs in order to send it.
     pub outbox: OutboxMail,
     /// True if the customer must not see it.

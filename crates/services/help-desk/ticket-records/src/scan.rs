@@ -13,8 +13,10 @@ use requests::errors::internal;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored};
 
 use crate::criteria::{AudienceCache, Criteria, KeyedAudience};
-use crate::entities::{Dimension, SEGMENT_DIGITS, SEGMENT_MARK, mention_prefix, mentions_key};
-use crate::stored::{Notification, TicketPage, TicketRecord};
+use crate::entities::{
+    Dimension, SEGMENT_DIGITS, SEGMENT_MARK, follower_prefix, mention_prefix, mentions_key,
+};
+use crate::stored::{Followers, Notification, TicketPage, TicketRecord};
 use crate::v1::{Ticket, TicketStatus};
 
 /// The number of tickets that are examined to fill one page, or to count one view, in one cell.
@@ -35,7 +37,7 @@ fn descending(prefix: &str, limit: u32) -> Scan {
 pub(crate) struct Segment {
     /// The prefix of their index keys, which the position follows.
     pub(crate) prefix: String,
-    /// One of the tickets.
+    /// The ticket with the highest position.
     pub(crate) sample: Ticket,
     pub(crate) audience: KeyedAudience,
 }
@@ -110,18 +112,33 @@ pub(crate) fn involving(
     Ok(found)
 }
 
-/// Returns the tickets of a user's newest mentions.
-pub(crate) fn mentioning(records: &Snapshot, user: &str) -> Result<Vec<TicketRecord>, Refusal> {
-    let mut scan = Scan::prefix(Notification::KIND, Order::IndexKey, &mention_prefix(user));
-    scan.reverse = true;
-    scan.limit = SORTED_MAX;
-    let mentions = records.scan::<Notification>(scan)?.items.into_iter();
-    let ids = mentions.filter_map(|stored| Some(stored.value.notification?.ticket_id));
+/// Returns the tickets of the caller's newest mentions, or those that they follow. Returns `None` if the
+/// filter asks for neither.
+pub(crate) fn personal(
+    records: &Snapshot,
+    criteria: &Criteria<'_>,
+) -> Result<Option<Vec<TicketRecord>>, Refusal> {
+    let newest = |kind: &str, prefix: String| Scan {
+        reverse: true,
+        limit: SORTED_MAX,
+        ..Scan::prefix(kind, Order::IndexKey, &prefix)
+    };
+    let ids: BTreeSet<String> = if criteria.filter.mentioned {
+        let scan = newest(Notification::KIND, mention_prefix(&criteria.user));
+        let mentions = records.scan::<Notification>(scan)?.items.into_iter();
+        mentions.filter_map(|stored| Some(stored.value.notification?.ticket_id)).collect()
+    } else if criteria.filter.followed {
+        let scan = newest(Followers::KIND, follower_prefix(&criteria.user));
+        let followed = records.scan::<Followers>(scan)?.items.into_iter();
+        followed.map(|stored| stored.value.ticket_id).collect()
+    } else {
+        return Ok(None);
+    };
     let mut found = Vec::new();
-    for id in BTreeSet::from_iter(ids) {
+    for id in ids {
         found.extend(records.get::<TicketRecord>(&id)?.map(|stored| stored.value));
     }
-    Ok(found)
+    Ok(Some(found))
 }
 
 /// Returns the users that a ticket's notes have mentioned in the last 30 days.
@@ -242,8 +259,8 @@ pub fn page(
         ranges: Vec::new(),
         heads: BTreeMap::new(),
     };
-    if criteria.filter.mentioned {
-        merge.add_tickets(mentioning(records, &criteria.user)?);
+    if let Some(tickets) = personal(records, criteria)? {
+        merge.add_tickets(tickets);
     } else {
         for status in criteria.statuses() {
             merge.add_status(status)?;

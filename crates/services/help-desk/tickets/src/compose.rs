@@ -1,14 +1,14 @@
 //! Composes the mails of staff, starts a ticket with one, and shows a stored mail. The rules are in
 //! [`crate::mail`].
 
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found};
+use requests::errors::{field_invalid, not_found, refusal};
 use requests::{limits, validate};
 use service_kit::mail_fields::{Recipients, is_own};
 use service_kit::{
-    Address, CONTROL_GROUP, CustomerRequests as _, Entity as _, OutboxMail, Transaction,
-    not_allowed, principal, require, truncate,
+    Address, CustomerRequests as _, Entity as _, OutboxMail, Transaction, not_allowed, principal,
+    require, truncate,
 };
 use text::is_blank;
 use ticket_model::Correspondents;
@@ -21,7 +21,7 @@ use crate::edit::{Actor, Edit};
 use crate::files::PATH_MS;
 use crate::mail::{company_zone, mailboxes, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
-use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, Signature, TicketRecord};
+use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, TicketRecord};
 use crate::update::public_comment;
 use crate::v1::{
     self, EntryKind, MailHeaders, NewComment, NewMail, Ticket, TicketChanges, TicketChannel,
@@ -37,8 +37,6 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::SendNewMailRequest where cell = recipient_cell(service, request)
         => send_new(service, request, call).await,
     v1::GetTicketMailRequest => get_mail(service, request, call).await,
-    v1::GetSignatureRequest => get_signature(service, call).await,
-    v1::SetSignatureRequest => set_signature(service, request, call).await,
 });
 
 /// Returns the subject of a mail that answers or forwards `earlier`.
@@ -160,7 +158,7 @@ impl Service {
         }
         let html = html.to_owned();
         let convert = move || {
-            let clean = channel_adapter::html::sanitize(&html);
+            let clean = channel_adapter::html::sanitize_written(&html);
             let text = channel_adapter::html::to_text(&clean);
             (clean, text)
         };
@@ -179,15 +177,17 @@ impl Service {
         let own = self.own_addresses()?;
         let is_forward = mail.forward_sequence != 0;
         let mut recipients = mail.recipients(&own)?;
-        let latest = self.latest_entries(record).await?;
+        let mut latest = self.latest_entries(record).await?;
+        let is_later = |content: &&EntryRecord| {
+            mail.answered_sequence != 0 && content.entry().sequence > mail.answered_sequence
+        };
+        let later_count = latest.iter().take_while(is_later).count();
         if recipients.to.is_empty() {
             require(!is_forward, "mail.to", "is required to forward a mail")?;
-            let proposed =
-                self.proposed_recipients(record, latest.iter().rev().map(EntryRecord::entry))?;
-            let problem = "is required, because the customer's address may not reach the author";
-            require(!proposed.to.is_empty(), "mail.to", problem)?;
+            let proposed = self.default_recipients(record, &latest, later_count)?;
             recipients.default_to(proposed.to, proposed.cc);
         }
+        latest.drain(..later_count);
         let is_private = is_forward || thread.is_private(&ticket.customer, &recipients);
         let earlier = if is_forward {
             Some(self.forwarded(record, mail.forward_sequence).await?)
@@ -222,22 +222,35 @@ impl Service {
         Ok(composed)
     }
 
-    /// Stores a mail's HTML, or else adds the caller's signature to its text. The time to undo it
-    /// starts now.
+    /// Signs a mail, and stores its HTML if it needs any. The time to undo it starts now.
     async fn attach_body(
         &self,
         ticket: &Ticket,
-        html: String,
+        mut html: String,
         comment: &mut Comment,
         mail: &mut ComposedMail,
         caller: &Principal,
     ) -> Result<(), Refusal> {
+        let author = self.author(caller).await?;
+        let template = self.signature_template(&ticket.account)?;
+        if html.is_empty() && template.is_some() {
+            html = format!("<div>{}</div>", channel_adapter::html::from_text(&comment.text));
+        }
         if html.is_empty() {
-            let signature = self.signature(caller).await?;
-            if !is_blank(&signature) {
-                mail.signature = format!("\n\n{signature}");
+            if !is_blank(&author.signature) {
+                mail.signature = format!("\n\n{}", author.signature);
             }
         } else {
+            let (signature, text) = author.sign(template.as_ref());
+            html.push_str(&signature);
+            mail.signature = text;
+            if let Some(logo) = template.as_ref().and_then(ticket_records::signature::logo) {
+                let id = &logo.attachment.id;
+                mail.quoted_images.retain(|file| file.id != *id);
+                comment.attachments.retain(|file| file.id != *id);
+                comment.attachments.push(v1::TicketAttachment::from_file(logo.attachment.clone()));
+                mail.small_files.push(logo);
+            }
             for file in &mut comment.attachments {
                 if html.contains(&format!("cid:{}", file.id)) {
                     file.content_id.clone_from(&file.id);
@@ -245,9 +258,12 @@ impl Service {
             }
             let links = &self.context.links;
             let (files, owner, html) = (links.files.get()?, ticket.identity(), html.into());
-            mail.small_body = files.small_mail(BODY_NAME, &html);
-            let file = match &mail.small_body {
-                Some(small) => small.attachment.clone(),
+            let file = match files.small_mail(BODY_NAME, &html) {
+                Some(small) => {
+                    let file = small.attachment.clone();
+                    mail.small_files.push(small);
+                    file
+                }
                 None => {
                     let id = files.put_mail(&owner, BODY_NAME, html).await?.id;
                     links.kept_files.get()?.keep(&owner, &id, &ticket.ticket_id).await?
@@ -261,17 +277,17 @@ impl Service {
         Ok(())
     }
 
-    /// Returns the writes that store the body of a comment's mail, unless that is stored already.
+    /// Returns the writes that store the small files of a comment's mail.
     pub(crate) async fn body_writes(
         &self,
         ticket: &Ticket,
         comment: &Comment,
     ) -> Result<Transaction, Refusal> {
         let mut writes = Transaction::default();
-        if let Some(body) = comment.mail.as_ref().and_then(|mail| mail.small_body.as_ref()) {
+        for file in comment.mail.iter().flat_map(|mail| &mail.small_files) {
             let (cell, id) = self.locate(&ticket.ticket_id)?;
             let files = self.context.links.files.get()?;
-            files.add_small(&mut writes, cell, &ticket.identity(), body, &id).await?;
+            files.add_small(&mut writes, cell, &ticket.identity(), file, &id).await?;
         }
         Ok(writes)
     }
@@ -306,6 +322,32 @@ impl Service {
         Ok(page.items.into_iter().map(|stored| stored.value).collect())
     }
 
+    /// Returns who receives a reply that names no recipients, unless that has changed. `latest` starts
+    /// with the `later_count` entries that the reply does not answer.
+    fn default_recipients(
+        &self,
+        record: &TicketRecord,
+        latest: &[EntryRecord],
+        later_count: usize,
+    ) -> Result<v1::ProposedRecipients, Refusal> {
+        let propose = |entries: &[EntryRecord]| {
+            self.proposed_recipients(record, entries.iter().rev().map(EntryRecord::entry))
+        };
+        let (later, answered) = latest.split_at(later_count);
+        let proposed = propose(latest)?;
+        let expected = propose(answered)?;
+        let is_merge = |content: &EntryRecord| content.entry().kind() == EntryKind::Merged;
+        let adds_senders = !record.mail().merged_senders.is_empty() && later.iter().any(is_merge);
+        if adds_senders || proposed.to != expected.to || proposed.cc != expected.cc {
+            let message = "a later mail has changed who would receive the reply; read the ticket \
+                           again, or name the recipients";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let problem = "is required, because the customer's address may not reach the author";
+        require(!proposed.to.is_empty(), "mail.to", problem)?;
+        Ok(proposed)
+    }
+
     /// Returns who receives a reply that names no recipients. `entries` end with the latest.
     pub(crate) fn proposed_recipients<'a>(
         &self,
@@ -313,15 +355,6 @@ impl Service {
         entries: impl ExactSizeIterator<Item = &'a v1::TicketEntry>,
     ) -> Result<v1::ProposedRecipients, Refusal> {
         Ok(propose(record.mail(), &record.ticket().customer, entries, &self.own_addresses()?))
-    }
-
-    /// Returns a user's signature. An API key has none.
-    async fn signature(&self, caller: &Principal) -> Result<String, Refusal> {
-        let user = user_of(caller);
-        Ok(match self.context.store.get_or_local::<Signature>(&user).await? {
-            Some(found) => found.value.text,
-            None => self.staff.get(&user)?.map(|user| user.display_name).unwrap_or_default(),
-        })
     }
 
     /// Returns the record with which a new mail to `recipient` starts, without an ID.
@@ -400,7 +433,11 @@ async fn send_new(
         let mut edit = Edit::create(&policy, record, &changes, Actor::of(caller, &policy));
         edit.writes.append(body);
         let sequence = edit.comment(&comment)?;
-        let (writes, ticket) = service.finish(edit)?;
+        let (mut writes, ticket) = service.finish(edit)?;
+        if request.from_draft {
+            let sent = v1::Draft { version_id: request.request_id.clone(), ..Default::default() };
+            writes.append(service.empty_draft(cell, sent, caller).await?);
+        }
         let entry = Some(v1::TicketEntry { sequence, ..v1::TicketEntry::default() });
         Ok((writes, v1::SendNewMailResponse { ticket: Some(ticket), entry }))
     };
@@ -435,25 +472,4 @@ async fn get_mail(
         response.image_urls.insert(file.content_id.clone(), url);
     }
     Ok(response)
-}
-
-async fn get_signature(
-    service: &Service,
-    call: &ForwardCall,
-) -> Result<v1::GetSignatureResponse, Refusal> {
-    Ok(v1::GetSignatureResponse { text: service.signature(principal(call)?).await? })
-}
-
-async fn set_signature(
-    service: &Service,
-    request: &v1::SetSignatureRequest,
-    call: &ForwardCall,
-) -> Result<v1::SetSignatureResponse, Refusal> {
-    let signature = Signature { user: user_of(principal(call)?), text: request.text.clone() };
-    let rule = || async {
-        let mut writes = Transaction::default();
-        writes.put(&signature);
-        Ok((writes, v1::SetSignatureResponse {}))
-    };
-    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -423,6 +423,7 @@ impl Copier<'_, '_> {
         entry.wall_ms = piece.wall_ms;
         entry.conversation_id.clone_from(&self.conversation.conversation_id);
         entry.conversation_sequence = if piece.note == 0 { piece.sequence } else { 0 };
+        entry.number = u32::try_from(piece.note).unwrap_or_default();
         entry.live = self.was_live(piece);
         content
     }
@@ -580,6 +581,9 @@ impl Copier<'_, '_> {
         let reason = self.conversation.close_reason.as_str();
         let is_mail = self.edit.ticket.channel() == TicketChannel::Email;
         let is_by_ticket = reason == FOLLOW_REASON || (is_mail && reason == ANSWERED_REASON);
+        if !is_by_ticket {
+            self.edit.allow_undo();
+        }
         let status = if is_by_ticket { None } else { self.status_after_end(piece) };
         self.cursor.is_ended = true;
         let edit = &mut *self.edit;

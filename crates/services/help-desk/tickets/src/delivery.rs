@@ -143,9 +143,8 @@ impl Edit<'_> {
         }
     }
 
-    /// Marks a reply as canceled, and gives the ticket back to its author. `undo` is `None` if a
-    /// later reply exists.
-    fn withdraw(&mut self, read: &Stored<EntryRecord>, undo: Option<Undo>) {
+    /// Marks a message as canceled. `undo` is `None` unless it is the latest reply.
+    pub(crate) fn withdraw(&mut self, read: &Stored<EntryRecord>, undo: Option<Undo>) {
         self.notify(NotificationKind::Undelivered, std::slice::from_ref(&read.value.entry().actor));
         let mut changed = read.value.clone();
         let entry = changed.entry_mut();
@@ -163,7 +162,6 @@ impl Edit<'_> {
             }
             self.ticket.undelivered = false;
         }
-        self.reopen_without(&read.value);
     }
 }
 
@@ -199,7 +197,7 @@ impl Service {
 
     /// Returns the values that a ticket had before `reply`, or `None` if a later reply exists.
     /// If the replies just before it have failed or were canceled, goes back past those too.
-    async fn rollback(
+    pub(crate) async fn rollback(
         &self,
         cell: u32,
         record: &TicketRecord,
@@ -304,6 +302,7 @@ async fn cancel(
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.writes = writes;
         edit.withdraw(&read, rollback);
+        edit.reopen_without(&read.value);
         let (mut writes, ticket) = service.finish(edit)?;
         writes.use_reserve();
         Ok((writes, v1::CancelReplyResponse { ticket: Some(ticket) }))

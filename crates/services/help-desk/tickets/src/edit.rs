@@ -23,6 +23,7 @@ use crate::stored::{
     EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification, RoutingState,
     RuleState, SlaClock, TicketRecord,
 };
+use crate::undo::UndoPoint;
 use crate::v1::{
     ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketChanges,
     TicketChannel, TicketEntry, TicketNotification, TicketSource, TicketStatus,
@@ -137,6 +138,10 @@ pub(crate) struct Edit<'a> {
     pub(crate) is_informed: bool,
     /// True if the message that this edit adds is not the only unseen one.
     pub(crate) has_several_unseen: bool,
+    /// Set if the actor can undo this edit.
+    pub(crate) undo_point: Option<UndoPoint>,
+    /// True if this edit undoes another.
+    pub(crate) is_undoing: bool,
     pub(crate) writes: Transaction,
     /// The new entries.
     pub(crate) entries: Vec<EntryRecord>,
@@ -248,6 +253,8 @@ impl<'a> Edit<'a> {
             has_responded: false,
             is_informed: false,
             has_several_unseen: false,
+            undo_point: None,
+            is_undoing: false,
             writes: Transaction::default(),
             entries: Vec::new(),
             outgoing: Vec::new(),
@@ -388,7 +395,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    fn add_notification(&mut self, kind: NotificationKind, users: Vec<String>) {
+    pub(crate) fn add_notification(&mut self, kind: NotificationKind, users: Vec<String>) {
         let is_staff = self.actor.kind == ActorKind::Staff;
         let actor_name = is_staff.then(|| self.actor.display_name.clone());
         self.notifications.push(Notification {
@@ -566,7 +573,7 @@ impl<'a> Edit<'a> {
         if self.ticket.is_active() {
             self.restore_from_spam();
             let is_reopened = before.as_ref().is_some_and(|before| !before.is_active());
-            if is_reopened && self.exchange.is_unanswered() {
+            if is_reopened && self.exchange.is_unanswered() && !self.is_undoing {
                 self.resume_wait();
             }
         }
@@ -579,7 +586,9 @@ impl<'a> Edit<'a> {
             self.announce_comment(entry.sequence, entry.public);
         }
         let rules = self.policy.rules();
-        self.automate(&rules, before.as_ref());
+        if !self.is_undoing {
+            self.automate(&rules, before.as_ref());
+        }
         // Other edits leave this to the timer, because this node may not know a new user yet.
         if before.as_ref().is_none_or(|old| !old.is_active() || old.queue != self.ticket.queue) {
             self.drop_lost_assignee();
@@ -588,6 +597,8 @@ impl<'a> Edit<'a> {
         self.inform_assignee(before.as_ref());
         self.inform_customer(before.as_ref());
         self.conclude_privacy(before.as_ref());
+        self.conclude_following(before.as_ref());
+        self.conclude_undo(before.as_ref());
         self.settle_clock();
         let release_ms = self.plan_release(before.as_ref());
         self.plan_conversations();
@@ -700,11 +711,11 @@ impl<'a> Edit<'a> {
             let mut job = self.job(JobKind::ResolveLinked);
             job.text =
                 self.public_comment().map_or_else(String::new, |comment| comment.text.clone());
-            self.writes.put(&job);
+            self.put_unless_undone(job);
         } else if !self.ticket.parent_id.is_empty() {
             let mut job = self.job(JobKind::NotifyParent);
             job.text = std::mem::replace(&mut job.subject, self.ticket.parent_id.clone());
-            self.writes.put(&job);
+            self.put_unless_undone(job);
         }
     }
 
@@ -721,7 +732,7 @@ impl<'a> Edit<'a> {
         if is_moved || has_comment {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if !is_moved || has_comment || self.routing.is_routed {
+        if !is_moved || has_comment || self.routing.is_routed || self.is_undoing {
             return;
         }
         let is_by_staff = self.actor.kind == ActorKind::Staff;
@@ -770,8 +781,10 @@ impl<'a> Edit<'a> {
         for (at, mut notification) in self.notifications.into_iter().enumerate() {
             let content = notification.notification.get_or_insert_default();
             let kind = content.kind;
-            content.notification_id =
-                format!("{}/{at:02}/{kind}", part_id(id, record.last_sequence));
+            if content.notification_id.is_empty() {
+                content.notification_id =
+                    format!("{}/{at:02}/{kind}", part_id(id, record.last_sequence));
+            }
             (content.ticket_id, content.subject) = (id.clone(), ticket.subject.clone());
             notification.audience = Some(record.audience());
             crate::notifications::put(&mut writes, &notification, &self.actor.user);

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use futures::future::join_all;
 use prost::Message as _;
-use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
+use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
     REASON_HEADER, exhausted, field_invalid, is_transient, not_found, permission_denied,
@@ -142,6 +142,20 @@ impl Service {
         bulk::ignore_permanent(join_all(keeps).await)
     }
 
+    /// Returns the owner of a new mail's files, if the caller may write to that customer.
+    async fn new_mail_owner(
+        &self,
+        account: &str,
+        customer: &str,
+        caller: &Principal,
+    ) -> Result<Address, Refusal> {
+        let mail = v1::NewMail { to: vec![customer.to_owned()], ..v1::NewMail::default() };
+        let recipients = mail.recipients(&self.own_addresses()?)?;
+        let recipient = Address { account: account.to_owned(), customer: recipients.to.concat() };
+        self.new_mail_record(&self.policy()?, &recipient, caller).await?;
+        Ok(recipient)
+    }
+
     /// Returns the grant in an upload path, unless it is forged or has expired.
     fn verify(&self, path: &str) -> Option<UploadGrant> {
         let payload = self.context.verify_token(PURPOSE, path.strip_prefix(PREFIX)?)?;
@@ -163,11 +177,7 @@ async fn create_upload(
         ..UploadGrant::default()
     };
     if request.ticket_id.is_empty() && !request.account.is_empty() {
-        let mail = v1::NewMail { to: vec![request.customer.clone()], ..v1::NewMail::default() };
-        let recipients = mail.recipients(&service.own_addresses()?)?;
-        let recipient =
-            Address { account: request.account.clone(), customer: recipients.to.concat() };
-        service.new_mail_record(&service.policy()?, &recipient, caller).await?;
+        let recipient = service.new_mail_owner(&request.account, &request.customer, caller).await?;
         grant.owner = Some(Owner { account: recipient.account, customer: recipient.customer });
     } else {
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
@@ -237,6 +247,18 @@ async fn get_download(
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {
     let caller = principal(call)?;
     let id = &request.attachment_id;
+    let files = service.context.links.files.get()?;
+    // These users could also add the file to a message by its ID, and read it there.
+    if request.sequence == 0
+        && matches!(caller.role(), Role::Agent | Role::Supervisor | Role::Admin)
+    {
+        let owner = if request.ticket_id.is_empty() && !request.account.is_empty() {
+            service.new_mail_owner(&request.account, &request.customer, caller).await?
+        } else {
+            owner(service.visible(&request.ticket_id, caller).await?.1.value.ticket())?
+        };
+        return Ok(v1::GetTicketDownloadResponse { url: files.url(&owner, id, PATH_MS)? });
+    }
     let is_customer = caller.role() == Role::Customer;
     let (cell, found) = if is_customer {
         service.own_ticket(&request.ticket_id, caller).await?
@@ -251,7 +273,6 @@ async fn get_download(
     if !is_visible || entry.attachments.iter().all(|file| file.id != *id) {
         return Err(not_found("attachment", id));
     }
-    let files = service.context.links.files.get()?;
     let url = files.url(&content.owner_in(found.value.ticket()), id, PATH_MS)?;
     Ok(v1::GetTicketDownloadResponse { url })
 }

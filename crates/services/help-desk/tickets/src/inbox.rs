@@ -1,22 +1,15 @@
 //! `InboxService`: pushes changes to staff, so that an idle client makes no requests.
 //!
 //! While a node has streams, it runs one `watcher`. The watcher has a `follower` for each cell, which
-//! reads the `changes` from a replica and hands them to every `subscriber`. A subscriber keeps what
-//! its caller may see and has in `focus` until the client reads it, and adjusts the `view_counts`.
-//! `topics` maps the records of other services to the lists that show them, and `presence` shares the
-//! open tickets between nodes.
+//! reads the `changes` from a replica and hands them to every subscriber, whose state is in
+//! [`inbox_stream`]. The nodes share their lists of open tickets.
 //!
 //! Invariants: a client receives a change or else a `reset`. It learns a ticket's ID only if it may
 //! see the ticket, or could until this change. Following changes needs no quorum.
 
 mod changes;
 mod chats;
-mod focus;
 mod follower;
-mod presence;
-mod subscriber;
-pub(crate) mod topics;
-mod view_counts;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -25,6 +18,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use inbox_stream::focus::RecentChanges;
+use inbox_stream::presence::OpenTicket;
+use inbox_stream::subscriber::Subscriber;
+use inbox_stream::topics;
+use inbox_stream::view_counts::ViewCounter;
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto_api::rpc::encode;
@@ -40,10 +38,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use self::changes::ChangeReader;
-use self::focus::RecentChanges;
-use self::presence::OpenTicket;
-use self::subscriber::Subscriber;
-use self::view_counts::ViewCounter;
 use crate::stored::replica_query::Kind;
 use crate::stored::{NodePresence, ReplicaAnswer, ReplicaQuery};
 use crate::v1::{self, WatchInboxResponse};

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use inbox_stream::topics::{SOURCES, USER_KIND};
 use proto_api::v1::ErrorReason;
 use proto_api::v1::author::Kind as By;
 use records::{Key, Record, Txn};
@@ -11,7 +12,6 @@ use requests::visibility::TICKET_SETTINGS;
 use service_kit::{CONTROL_GROUP, Transaction};
 
 use crate::fixture_test::Fixture;
-use crate::inbox::topics::{SOURCES, USER_KIND};
 use crate::node_test::{
     FELIX, GRACE, LEISURE, Node, OLIVIA, TRAVEL, Watch, mention, number_of, ticket,
 };

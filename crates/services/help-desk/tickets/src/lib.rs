@@ -10,6 +10,8 @@
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
 //!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
 //! - What people have read: `seen` guards every change of the status, and detects colliding replies.
+//! - What people have not sent yet: `drafts`.
+//! - Removing what was written: `redact` starts the jobs of [`ticket_redaction`].
 //! - Many tickets at once: `bulk`.
 //! - Automation: `rules` has the rules and the macros.
 //! - Access: `access` finds the tickets and the customers that staff may see.
@@ -23,6 +25,7 @@
 //! - Conversations: `sync` copies them into tickets, `rescan` finds those whose events are lost, and
 //!   `follow` makes them follow their tickets. `phone` has the rules for calls.
 //! - Assignees: `owner` changes them, and `absence` limits how long a customer waits for one.
+//!   `followers` notifies the other staff who want to know.
 //! - Moving: `import` writes the history that `imported` builds, without an edit. `export` reads it.
 //! - Abuse: `spam` marks tickets, `blocks` is the block list, and `sweep` cleans up after a change.
 //! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
@@ -32,6 +35,8 @@ mod absence;
 mod access;
 #[cfg(test)]
 mod access_test;
+#[cfg(test)]
+mod backlog_test;
 mod blocks;
 mod bulk;
 mod change_customer;
@@ -47,6 +52,9 @@ mod customer;
 #[cfg(test)]
 mod customer_test;
 mod delivery;
+mod drafts;
+#[cfg(test)]
+mod drafts_test;
 mod edit;
 #[cfg(test)]
 mod engine_test;
@@ -57,6 +65,9 @@ mod files;
 #[cfg(test)]
 mod fixture_test;
 mod follow;
+mod followers;
+#[cfg(test)]
+mod followers_test;
 mod import;
 #[cfg(test)]
 mod import_test;
@@ -96,6 +107,7 @@ mod phone_test;
 mod private_queue;
 #[cfg(test)]
 mod recipients_test;
+mod redact;
 mod replan;
 mod replica;
 mod reply_address;
@@ -106,6 +118,7 @@ mod rules;
 mod rules_test;
 #[cfg(test)]
 mod safeguards_test;
+mod search;
 mod search_index;
 #[cfg(test)]
 mod search_index_test;
@@ -115,6 +128,7 @@ mod seen_test;
 #[cfg(test)]
 mod service_test;
 mod settings;
+mod signatures;
 mod sla;
 #[cfg(test)]
 mod sla_test;
@@ -126,6 +140,9 @@ mod sync;
 #[cfg(test)]
 mod sync_test;
 pub mod testing;
+mod undo;
+#[cfg(test)]
+mod undo_test;
 mod update;
 mod views;
 #[cfg(test)]
@@ -152,6 +169,7 @@ use crate::edit::{Actor, Edit, Finished};
 use crate::stored::{SettingsRecord, TicketRecord};
 
 pub use ticket_model::v1;
+pub use ticket_records::signature::{LOGO_BYTES_MAX, SIGNATURE_VARIABLES};
 
 /// The state of the handlers, the worker and the timers.
 type Shared = Arc<Service>;
@@ -161,6 +179,7 @@ struct Service {
     staff: Arc<dyn StaffDirectory>,
     numbers: SerialNumbers,
     push_clients: outbound::http::Clients,
+    backlog: service_kit::SharedRead<Arc<views::Backlog>>,
 }
 
 /// Adds the service to a node.
@@ -192,6 +211,7 @@ pub fn register(
     let source: Arc<dyn SearchSource> = service.clone();
     links.search_sources.lock().push(Arc::downgrade(&source));
     inbox::register(&service, registry);
+    ticket_redaction::register(&service.context, registry);
     service.context.env.edge.spawn("ticket planner", replan::run(service.clone())).detach();
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(files::router(service.clone()));
@@ -217,16 +237,22 @@ const HANDLERS: &[service_kit::Declare<Shared>] = &[
     create::declare,
     customer::declare,
     delivery::declare,
+    drafts::declare,
     files::declare,
+    followers::declare,
     list::declare,
+    search::declare,
     merge::declare,
     notifications::declare,
     notifications::profiles::declare,
     owner::declare,
+    redact::declare,
     reply_address::declare,
     rules::handlers::declare,
     settings::declare,
+    signatures::declare,
     spam::declare,
+    undo::declare,
     update::declare,
     views::declare,
 ];
@@ -238,6 +264,7 @@ impl Service {
             staff,
             numbers: SerialNumbers::new("tickets"),
             push_clients: Default::default(),
+            backlog: Default::default(),
         }
     }
 

@@ -10,8 +10,8 @@ use requests::errors::is_permanent;
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
-    retry_on_conflict,
+    Address, DataSubject, Entity, Order, PersonalData, Redaction, Scan, Stored, Timer, Transaction,
+    contended, retry_on_conflict,
 };
 use ticket_records::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
@@ -21,8 +21,8 @@ use ticket_records::model::label;
 use crate::edit::{Actor, Edit};
 use crate::sla::plan_import;
 use crate::stored::{
-    EntryRecord, EnvelopeRecord, LatestTicket, MergeCursor, Notification, Payouts, ReplyAddress,
-    TicketRecord,
+    DraftRecord, EntryRecord, EnvelopeRecord, Followers, LatestTicket, MergeCursor, Notification,
+    Payouts, ReplyAddress, TicketRecord,
 };
 use crate::v1::Mailbox;
 use crate::{Service, Shared, event_facts};
@@ -124,6 +124,8 @@ impl Service {
         let store = &self.context.store;
         let id = found.value.id();
         let mut writes = Transaction::default();
+        self.delete_parts::<Followers>(cell, found, &mut writes).await?;
+        self.delete_parts::<DraftRecord>(cell, found, &mut writes).await?;
         self.delete_parts::<MergeCursor>(cell, found, &mut writes).await?;
         self.delete_parts::<Notification>(cell, found, &mut writes).await?;
         self.delete_parts::<EntryRecord>(cell, found, &mut writes).await?;
@@ -456,12 +458,18 @@ impl PersonalData for Service {
         // This comes last, because a merged ticket that exists can still be copied.
         for cell in store.cells() {
             self.erase_copies(cell, subject).await?;
+            self.erase_drafts_to(cell, &subject.identity).await?;
             let mails = self.participant_mails(cell, subject).await?;
             self.forget_address(cell, &subject.identity, &mails).await?;
             for mail in &mails {
                 self.erase_mail(cell, mail).await?;
             }
         }
+        Ok(())
+    }
+
+    /// The redaction has started with the tickets.
+    async fn redact(&self, _: &DataSubject, _: &Redaction) -> Result<(), Refusal> {
         Ok(())
     }
 }

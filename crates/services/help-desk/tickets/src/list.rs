@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{try_join_all, try_join3};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::limits::PageLimits;
@@ -153,7 +153,7 @@ impl<'a> Selection<'a> {
         };
         if let Some(id) = named_ticket(query, cell) {
             hits.retain(|hit| hit.id != id);
-            hits.insert(0, SearchHit { id, score: f32::MAX });
+            hits.insert(0, SearchHit { id, score: f32::MAX, position: 0 });
         }
         let mut reads = Vec::new();
         for hit in &hits {
@@ -242,9 +242,11 @@ async fn get(
         before => before,
     };
     let scan = Scan { end: part_id(&id, end), ..newest_entries(&id, ENTRIES_PER_PAGE) };
-    let subtasks = Selection::subtasks_of(service, &policy, caller, id);
+    let subtasks = Selection::subtasks_of(service, &policy, caller, id.clone());
     let entries = service.context.store.scan::<EntryRecord>(cell, scan);
-    let (page, own) = try_join(entries, subtasks.scan(cell, "", PAGE.default)).await?;
+    let drafts = service.drafts_in(cell, &id, caller);
+    let (page, own, drafts) =
+        try_join3(entries, subtasks.scan(cell, "", PAGE.default), drafts).await?;
     let mut ranges = vec![own];
     for other in &found.value.subtask_cells {
         // The ticket stays readable while the cell of a merged ticket does not answer.
@@ -259,6 +261,7 @@ async fn get(
         .then(|| service.proposed_recipients(&found.value, entries.iter()));
     Ok(v1::GetTicketResponse {
         recipients: recipients.transpose()?,
+        drafts,
         ticket: found.value.ticket,
         entries,
         has_earlier_entries: !page.next_cursor.is_empty(),

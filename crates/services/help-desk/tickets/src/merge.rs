@@ -229,6 +229,7 @@ impl Edit<'_> {
         self.merge_wait(source);
         self.absorb_links(source.ticket());
         self.absorb_senders(source);
+        self.absorb_followers(source.ticket());
         if source.redirects {
             // A request to one mailbox grants nothing for the same address on another.
             if source.customer_access() == CustomerAccess::FromCustomer

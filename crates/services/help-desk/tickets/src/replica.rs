@@ -19,7 +19,7 @@ use service_kit::{CELL_WAIT, ServiceContext, Snapshot};
 use ticket_records::counts::{self, COUNT_MAX, count_lists};
 use ticket_records::criteria::Criteria;
 use ticket_records::model::Policy;
-use ticket_records::scan;
+use ticket_records::{backlog, scan};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::stored::replica_query::Kind;
@@ -39,12 +39,17 @@ const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
 
 type AnswerFuture<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
 
+/// Returns a cell's revision, as a quorum confirms it.
+pub(crate) async fn current_revision(service: &Service, cell: u32) -> Result<u64, Refusal> {
+    // Every query returns the revision, and this one needs no disk.
+    let barrier = Query::Receipt(METHOD.to_owned());
+    Ok(service.context.store.query(cell, barrier, None).await?.revision)
+}
+
 /// Runs a read that is as recent as a query to the store.
 pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFuture<'_> {
     Box::pin(async move {
-        // Every query returns the revision, and this one needs no disk.
-        let barrier = Query::Receipt(METHOD.to_owned());
-        let min_revision = service.context.store.query(cell, barrier, None).await?.revision;
+        let min_revision = current_revision(service, cell).await?;
         ask(service, &ReplicaQuery { cell, min_revision, kind: Some(kind) }).await
     })
 }
@@ -125,6 +130,11 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
             }
             Some(Kind::Counts(views)) => {
                 answer.counts = count_views(service, query.cell, records, views).await?;
+            }
+            Some(Kind::Backlog(_)) => {
+                let now_ms = context.now_ms();
+                let read = move |records: &Snapshot| backlog::parts(records, now_ms);
+                answer.backlog = context.store.read(records, read).await?;
             }
             Some(Kind::Changes(_) | Kind::CountsAtRevision(_)) | None => {}
         }

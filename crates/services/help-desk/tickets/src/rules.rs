@@ -83,7 +83,7 @@ impl Edit<'_> {
     }
 
     /// Starts and ends the periods that time rules measure.
-    fn note_periods(&mut self) {
+    pub(crate) fn note_periods(&mut self) {
         let ticket = &self.ticket;
         let last_author = self.exchange.last_author();
         let is_answered = last_author == ActorKind::Staff && !ticket.awaits_reply;

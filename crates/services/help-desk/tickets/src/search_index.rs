@@ -9,13 +9,14 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::ops::Range;
 
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 use requests::visibility::is_listed_in;
 use service_kit::{
-    AgentVisibility, Entity as _, RequestFacts, SearchDocument, SearchHit, SearchQuery,
-    SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
+    Address, AgentVisibility, Entity as _, RequestFacts, SearchDocument, SearchHit, SearchHits,
+    SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
 };
 use ticket_records::criteria::Criteria;
 use ticket_records::entities::{customer_key, parts};
@@ -24,11 +25,23 @@ use ticket_records::scan::mentioned_in;
 
 use crate::Service;
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{EntryKind, TicketEntry, TicketSource};
+use crate::v1::{EntryKind, Ticket, TicketEntry, TicketSource, TicketStatus};
 
 const INDEX: &str = "tickets";
 /// The text of a ticket beyond this size is not searched.
-const TEXT_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const TEXT_BYTES_MAX: usize = 256 * 1024;
+/// The low bits of a position, which tell apart the tickets of one millisecond.
+const SERIAL_BITS: u32 = 22;
+
+/// Returns the lowest position of a ticket that was created at a time. The bits last until 2109.
+pub(crate) fn position_at(wall_ms: u64) -> u64 {
+    wall_ms.min(u64::MAX >> SERIAL_BITS) << SERIAL_BITS
+}
+
+fn position(ticket: &Ticket) -> u64 {
+    let serial = ticket.ticket_id.rsplit('-').next().and_then(|serial| serial.parse::<u64>().ok());
+    position_at(ticket.created_wall_ms) + serial.unwrap_or(0) % (1 << SERIAL_BITS)
+}
 
 fn term(name: &str, value: impl Display) -> String {
     format!("{name}:{value}")
@@ -47,6 +60,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
     let flags = [
         (ticket.problem, "problem"),
         (ticket.spam, "spam"),
+        (ticket.live, "live"),
         (ticket.is_breached(), "breached"),
         (ticket.is_escalated(), "escalated"),
         (ticket.awaits_approval(), "awaiting_approval"),
@@ -69,6 +83,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
     ];
     terms.extend(ticket.released.then(|| term("assignee", "")));
     terms.extend(any_of("tag", &ticket.tags));
+    terms.extend(any_of("follower", ticket.active_followers()));
     terms.extend(any_of("involved", record.audience().involved));
     terms.extend(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| term("is", flag)));
     terms
@@ -81,14 +96,36 @@ pub(crate) async fn hits(
     criteria: &Criteria<'_>,
     limit: usize,
 ) -> Result<Vec<SearchHit>, Refusal> {
-    let query = SearchQuery {
+    let search = service.context.links.search.get()?;
+    Ok(search.query(cell, &query(criteria, limit)).await?.hits)
+}
+
+/// Counts the matches within `positions` in one cell, and returns the `limit` newest. Unless
+/// `customers` is empty, a match belongs to one of them.
+pub(crate) async fn newest(
+    service: &Service,
+    cell: u32,
+    criteria: &Criteria<'_>,
+    customers: &[Address],
+    positions: Range<u64>,
+    limit: usize,
+) -> Result<SearchHits, Refusal> {
+    let mut query = SearchQuery { positions: Some(positions), ..query(criteria, limit) };
+    query.filters.push(vec![not("status", TicketStatus::Merged as i32)]);
+    if !customers.is_empty() {
+        query.filters.push(any_of("customer", customers.iter().map(customer_key)));
+    }
+    service.context.links.search.get()?.query(cell, &query).await
+}
+
+fn query(criteria: &Criteria<'_>, limit: usize) -> SearchQuery {
+    SearchQuery {
         index: INDEX.to_owned(),
         text: criteria.filter.query.clone(),
         filters: conditions(criteria),
         limit,
-    };
-    let search = service.context.links.search.get()?;
-    search.query(cell, &query).await
+        positions: None,
+    }
 }
 
 /// Returns the search filters for the tickets that pass a filter and that its caller may see.
@@ -112,11 +149,13 @@ fn conditions(criteria: &Criteria<'_>) -> Vec<Vec<String>> {
     let single = [
         (filter.mine, term("assignee", &criteria.user)),
         (filter.mentioned, term("mentioned", &criteria.user)),
+        (filter.followed, term("follower", &criteria.user)),
         (filter.without_bot, not("is", "with_bot")),
         (!filter.customer.is_empty(), term("customer", &criteria.customer)),
         (!filter.problem_id.is_empty(), term("problem", &filter.problem_id)),
         (filter.problems, term("is", "problem")),
         (filter.spam, term("is", "spam")),
+        (filter.live, term("is", "live")),
         (filter.breached, term("is", "breached")),
         (filter.escalated, term("is", "escalated")),
         (filter.awaiting_approval, term("is", "awaiting_approval")),
@@ -239,9 +278,19 @@ fn hidden_queues(policy: &Policy, caller: &Principal, own: &[String]) -> Vec<Vec
     lists
 }
 
-/// Returns the searchable parts of a message or a note.
-fn comment_parts(comment: &TicketEntry) -> Vec<&str> {
-    let mut parts = vec![comment.text.as_str()];
+/// Returns a ticket's searchable values, apart from its subject.
+pub(crate) fn ticket_parts(record: &TicketRecord) -> Vec<&str> {
+    let ticket = record.ticket();
+    let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer, &ticket.reply_email];
+    let values =
+        (names.into_iter().chain(&ticket.tags)).chain(BTreeSet::from_iter(ticket.fields.values()));
+    values.map(String::as_str).chain(record.source_number()).collect()
+}
+
+/// Returns the searchable parts of a message or a note, starting with its text. They include the ID
+/// of a merged ticket from which it came.
+pub(crate) fn comment_parts(comment: &TicketEntry) -> Vec<&str> {
+    let mut parts = vec![comment.text.as_str(), comment.copied_from.as_str()];
     parts.extend(comment.attachments.iter().map(|file| file.name.as_str()));
     if let Some(mail) = &comment.mail {
         parts.push(&mail.subject);
@@ -255,11 +304,7 @@ fn comment_parts(comment: &TicketEntry) -> Vec<&str> {
 /// Returns the start of a ticket's searchable text, apart from its subject.
 fn text(records: &Snapshot, record: &TicketRecord) -> Option<String> {
     let ticket = record.ticket();
-    let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer, &ticket.reply_email];
-    let words =
-        (names.into_iter().chain(&ticket.tags)).chain(BTreeSet::from_iter(ticket.fields.values()));
-    let mut text = Vec::from_iter(words.map(String::as_str)).join("\n");
-    text.extend(record.source_number().into_iter().flat_map(|number| ["\n", number]));
+    let mut text = ticket_parts(record).join("\n");
     let mut scan = parts::<EntryRecord>(&ticket.ticket_id);
     while text.len() < TEXT_BYTES_MAX {
         let page = records.scan::<EntryRecord>(scan.clone()).ok()?;
@@ -293,6 +338,7 @@ impl SearchSource for Service {
         Some(SearchDocument {
             text: text(records, &record)?,
             filters,
+            position: position(record.ticket()),
             title: record.ticket?.subject,
         })
     }

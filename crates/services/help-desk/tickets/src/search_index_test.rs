@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
 use service_kit::{
-    Entity as _, Search, SearchHit, SearchQuery, SearchSource as _, Snapshot, Transaction,
+    Entity as _, Search, SearchHit, SearchHits, SearchQuery, SearchSource as _, Snapshot,
+    Transaction,
 };
 use ticket_records::criteria::Criteria;
 use ticket_records::model::format_id;
@@ -22,27 +23,32 @@ struct Index(Shared);
 
 #[async_trait::async_trait]
 impl Search for Index {
-    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal> {
+    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<SearchHits, Refusal> {
         let records = self.0.context.store.replica(cell).unwrap().records();
         Ok(records.read(|records| self.hits(&Snapshot(records), query)).unwrap())
     }
 }
 
 impl Index {
-    fn hits(&self, records: &Snapshot, query: &SearchQuery) -> Vec<SearchHit> {
-        let found = records.0.of_kind(TicketRecord::KIND).filter(|record| {
-            let document = self.0.document(records, record).unwrap();
+    fn hits(&self, records: &Snapshot, query: &SearchQuery) -> SearchHits {
+        let found = records.0.of_kind(TicketRecord::KIND).filter_map(|record| {
+            let document = self.0.document(records, &record).unwrap();
             let holds = |condition: &String| match condition.strip_prefix('!') {
                 Some(term) => !document.filters.iter().any(|filter| filter == term),
                 None => document.filters.contains(condition),
             };
             let has = |word| document.title.contains(word) || document.text.contains(word);
-            query.text.split(' ').all(has)
+            let position = document.position;
+            let is_match = query.text.split(' ').all(has)
                 && query.filters.iter().all(|alternatives| alternatives.iter().any(holds))
+                && query.positions.as_ref().is_none_or(|range| range.contains(&position));
+            is_match.then(|| SearchHit { id: record.key.id().to_owned(), score: 1.0, position })
         });
-        let hit =
-            |record: Arc<records::Record>| SearchHit { id: record.key.id().to_owned(), score: 1.0 };
-        found.take(query.limit).map(hit).collect()
+        let mut hits = Vec::from_iter(found);
+        let total = hits.len() as u64;
+        hits.sort_by_key(|hit| std::cmp::Reverse(hit.position));
+        hits.truncate(query.limit);
+        SearchHits { hits, total }
     }
 }
 
@@ -73,6 +79,7 @@ async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
             tags: vec![pick(&["storm", "strike"])],
             problem_id: pick(&["", "T1-5"]),
             problem: random.below(2) == 0,
+            live: number % 3 == 0,
             status: 1 + random.below(2) as i32,
             priority: 1 + random.below(2) as i32,
             source: [TicketSource::Survey, TicketSource::Bot][random.below(2) as usize].into(),
@@ -100,7 +107,7 @@ async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
     records
 }
 
-const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 20] = [
+const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 21] = [
     |_, conditions| conditions.statuses = vec![2],
     |_, conditions| conditions.priorities = vec![2],
     |_, conditions| conditions.types = list(&["refund"]),
@@ -117,6 +124,7 @@ const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 20] = [
     |filter, _| (filter.account, filter.customer) = ("web-us".to_owned(), "ann".to_owned()),
     |filter, _| filter.problem_id = "T1-5".to_owned(),
     |filter, _| filter.problems = true,
+    |filter, _| filter.live = true,
     |filter, _| filter.breached = true,
     |filter, _| filter.escalated = true,
     |filter, _| filter.awaiting_approval = true,
@@ -192,4 +200,68 @@ async fn number_finds_its_ticket_for_those_who_may_see_it() {
         assert_eq!(node.list_with(GRACE, "all", filter.clone()).await, [1042], "{query}");
         assert!(node.list_with(OLIVIA, "all", filter).await.is_empty(), "{query}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_list_has_each_match_once_although_cells_share_positions() {
+    let (fixture, _index) = with_index();
+    for cell in [1, 2] {
+        let mut writes = Transaction::default();
+        for number in 0..10 {
+            let mut ticket = Ticket {
+                ticket_id: format_id(cell, number),
+                subject: "bag".to_owned(),
+                account: "web-us".to_owned(),
+                customer: ["ann", "bob"][number as usize % 2].to_owned(),
+                created_wall_ms: 1_000 + number / 2,
+                ..Ticket::default()
+            };
+            ticket.set_status(if number == 9 { TicketStatus::Merged } else { TicketStatus::Open });
+            writes.put(&TicketRecord { ticket: Some(ticket), ..TicketRecord::default() });
+        }
+        fixture.service.context.store.commit(cell, writes).await.unwrap();
+    }
+    let all = SearchTicketsRequest { query: "bag".to_owned(), page_size: 3, ..Default::default() };
+    let period = SearchTicketsRequest { from_wall_ms: 1_001, before_wall_ms: 1_003, ..all.clone() };
+    let bob = TicketCustomer { account: "web-us".to_owned(), customer: "bob".to_owned() };
+    let of_bob = SearchTicketsRequest { customers: vec![bob], ..all.clone() };
+    for (mut request, numbers) in [
+        (all.clone(), Vec::from_iter(0..9)),
+        (period, vec![2, 3, 4, 5]),
+        (of_bob, vec![1, 3, 5, 7]),
+    ] {
+        let expected = numbers.iter().rev().flat_map(|n| [format_id(2, *n), format_id(1, *n)]);
+        let expected = Vec::from_iter(expected);
+        let mut found = Vec::new();
+        while found.is_empty() || !request.page_token.is_empty() {
+            let page = fixture.call("sam", request.clone()).await.unwrap();
+            assert_eq!(page.count as usize, expected.len() - found.len());
+            found.extend(page.matches.into_iter().map(|found| found.ticket.unwrap().ticket_id));
+            request.page_token = page.next_page_token;
+        }
+        assert_eq!(found, expected);
+    }
+    fixture.memory.groups[2].set_quorum(false);
+    let page = fixture.call("sam", all.clone()).await.unwrap();
+    assert_eq!((page.matches.len(), page.count), (3, 9));
+    assert_eq!(page.missing_cells, ["c2"]);
+    for bad in [
+        SearchTicketsRequest { page_token: "12".to_owned(), ..all.clone() },
+        SearchTicketsRequest { from_wall_ms: 5, before_wall_ms: 5, ..all },
+    ] {
+        assert_eq!(fixture.call("sam", bad).await.err(), Some(ErrorReason::FieldInvalid));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn excerpt_shows_the_words_that_the_subject_lacks() {
+    let (fixture, _index) = with_index();
+    let id = fixture.create(|request| request.description = comment("My bag", true)).await;
+    let note = format!("{} It was seen\nin Lisbon today", "Größe ".repeat(700));
+    fixture.update(&id, |request| request.comment = comment(&note, false)).await.unwrap();
+    let request = SearchTicketsRequest { query: "bag Lisbon".to_owned(), ..Default::default() };
+    let found = fixture.call(GRACE, request).await.unwrap().matches.remove(0);
+    let excerpt = Vec::from_iter(found.excerpt.iter().map(|span| (&span.text[..], span.matches)));
+    assert_eq!(excerpt, [("…Größe It was seen in ", false), ("Lisbon", true), (" today", false)]);
+    assert!(found.from_note && found.subject.iter().any(|span| span.matches));
 }

@@ -265,8 +265,11 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
         ticket_id: id.clone(),
         sequence,
         attachment_id: file.clone(),
+        ..Default::default()
     };
     assert_eq!(fixture.call_as(ann.clone(), download(3)).await, Err(NotFound));
+    assert_eq!(fixture.call_as(ann.clone(), download(0)).await, Err(NotFound));
+    fixture.call("root", download(0)).await.unwrap();
     fixture.call_as(ann.clone(), download(4)).await.unwrap();
     assert_eq!(fixture.call_as(ann.clone(), get(&hidden)).await, Err(NotFound));
     let resumed = Principal { conversation_id: "c1-1".to_owned(), ..ann };
@@ -418,7 +421,7 @@ async fn problem_resolves_its_tickets_in_all_cells_despite_an_outage() {
         })
         .await
         .unwrap();
-    fixture.pass(0).await;
+    fixture.pass(1).await;
     assert_eq!(fixture.ticket(&near).await.status(), Status::Resolved);
     fixture.call_as(customer("web-us", "ann"), reply(&near)).await.unwrap();
     fixture.memory.groups[2].set_quorum(true);
@@ -453,7 +456,7 @@ async fn resolved_subtask_is_reported_to_its_ticket() {
         Err(NotAllowed)
     );
     fixture.move_to(&child, Status::Resolved).await;
-    fixture.pass(0).await;
+    fixture.pass(1).await;
     let found = fixture.read(GRACE, &parent).await.unwrap();
     assert_eq!(
         (&found.subtasks[0].ticket_id, &found.entries.last().unwrap().text),

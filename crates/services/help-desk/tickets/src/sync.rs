@@ -516,7 +516,10 @@ impl Service {
             return Ok(false);
         };
         let earlier = self.message(cell, ticket_id, sender, message_id).await?;
-        Ok(earlier.is_some_and(|earlier| earlier.entry().text == piece.content.entry().text))
+        let text = &piece.content.entry().text;
+        let earlier = earlier.and_then(|earlier| earlier.entry);
+        // A repeat of a redacted message would bring its secret back.
+        Ok(earlier.is_some_and(|earlier| earlier.text == *text || earlier.redactions > 0))
     }
 
     /// Marks the messages that a ticket already has. The engine recognizes a retry only from the same

@@ -113,6 +113,8 @@ pub(crate) struct Update {
     pub(crate) seen: ReadPosition,
     /// The macro that has supplied the changes and the comment.
     pub(crate) applied_macro: Option<v1::Macro>,
+    /// True if the comment is the caller's draft.
+    pub(crate) is_from_draft: bool,
 }
 
 impl Update {
@@ -136,10 +138,42 @@ impl Update {
         self.is_reply() || self.sets_aside() || !self.changes.problem_id().is_empty()
     }
 
+    /// Marks the messages that the caller deals with as seen, unless another has crossed the update.
+    fn note_reading(&self, edit: &mut Edit, is_current: bool, is_crossed: bool) {
+        if !self.handles_request() {
+            return;
+        }
+        if is_current {
+            edit.mark_seen();
+        } else if is_crossed && (self.is_reply() || edit.ticket.awaits_reply) {
+            edit.keep_waiting();
+            edit.reopen();
+        }
+    }
+
     /// Returns true if the caller says what they have read. A revision does, because every message
     /// from the customer changes it.
     fn has_read_position(&self) -> bool {
         self.revision.is_some() || self.seen.sequence != 0 || self.seen.item != 0
+    }
+
+    /// Returns the mail of a reply, which answers no more than its author has seen.
+    fn answering_mail(&self) -> NewMail {
+        let mut mail = self.mail.clone();
+        if mail.answered_sequence == 0 {
+            mail.answered_sequence = self.seen.sequence;
+        }
+        mail
+    }
+
+    /// Returns what remains of the draft that the update sends, if it sends one.
+    fn sent_draft(&self, ticket_id: String) -> Option<v1::Draft> {
+        (self.is_from_draft && self.comment.is_some()).then(|| v1::Draft {
+            ticket_id,
+            note: !self.is_reply(),
+            version_id: self.request_id.clone(),
+            ..v1::Draft::default()
+        })
     }
 
     /// Returns true for a reply whose author says what they have read.
@@ -232,7 +266,7 @@ impl Service {
         let resolves = update.changes.status() == TicketStatus::Resolved;
         let mut comment = if given.public && !record.ticket().internal {
             Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
-            self.checked_reply(record, given, &update.mail, caller).await?
+            self.checked_reply(record, given, &update.answering_mail(), caller).await?
         } else {
             self.checked_comment(record.ticket(), given, resolves).await?
         };
@@ -378,6 +412,9 @@ impl Service {
         if update.can_collide() && copied.is_none() {
             edit.check_collision(&prepared.seen)?;
         }
+        if update.changes.status() != TicketStatus::Unspecified {
+            edit.allow_undo();
+        }
         let mut sequence = copied.as_ref().map(|copied| copied.entry().sequence);
         let added = prepared.comment.as_ref().filter(|_| copied.is_none());
         if let Some(comment) = added {
@@ -397,14 +434,7 @@ impl Service {
         let is_current = !is_crossed && !prepared.is_too_soon;
         // A program that only sets a tag or a field has shown the message to no one.
         edit.is_informed = is_current && caller.role() != Role::Integration;
-        if update.handles_request() {
-            if is_current {
-                edit.mark_seen();
-            } else if is_crossed && (update.is_reply() || edit.ticket.awaits_reply) {
-                edit.keep_waiting();
-                edit.reopen();
-            }
-        }
+        update.note_reading(&mut edit, is_current, is_crossed);
         edit.apply(&changes);
         edit.routing.is_left_open |= changes.status() == TicketStatus::Open;
         if let Some(applied) = &update.applied_macro {
@@ -422,12 +452,16 @@ pub(crate) async fn execute(
     call: &ForwardCall,
 ) -> Result<v1::ReplyToTicketResponse, Refusal> {
     let caller = principal(call)?;
-    let (cell, _) = service.locate(&update.ticket_id)?;
+    let (cell, id) = service.locate(&update.ticket_id)?;
     let prepared = OnceCell::new();
     let rule = || async {
         let prepare = || Box::pin(service.prepare_update(&update, call));
         let prepared = prepared.get_or_try_init(prepare).await?;
-        service.decide_update(&update, prepared, caller).await
+        let (mut writes, response) = service.decide_update(&update, prepared, caller).await?;
+        if let Some(sent) = update.sent_draft(id.clone()) {
+            writes.append(service.empty_draft(cell, sent, caller).await?);
+        }
+        Ok((writes, response))
     };
     service.context.store.write(call, cell, &update.request_id, rule).await
 }
@@ -459,6 +493,7 @@ async fn update(
         changes: changes.unwrap_or_default(),
         comment: request.comment.clone(),
         seen: ReadPosition::new(request.seen_sequence, request.seen_conversation_sequence),
+        is_from_draft: request.from_draft,
         ..Update::default()
     };
     Ok(v1::UpdateTicketResponse { ticket: execute(service, update, call).await?.ticket })
@@ -485,6 +520,7 @@ async fn reply(
         is_bulk: false,
         seen: ReadPosition::new(request.seen_sequence, request.seen_conversation_sequence),
         applied_macro: None,
+        is_from_draft: request.from_draft,
     };
     let mut response = execute(service, update, call).await?;
     response.entry = service.whole_entry(response.ticket.as_ref(), response.entry.as_ref()).await?;

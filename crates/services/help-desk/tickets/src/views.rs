@@ -1,4 +1,7 @@
-//! The standard views, and the saved views in the control group.
+//! The standard views, the saved views in the control group, and the backlog.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::try_join;
 use proto_api::v1::{Principal, Refusal};
@@ -6,12 +9,12 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal, require};
 use ticket_records::check::count;
-use ticket_records::counts;
 use ticket_records::model::{self, ACTIVE, is_supervisor, user_of};
+use ticket_records::{backlog, counts};
 
 use crate::list::check_filter;
 use crate::stored::replica_query::Kind;
-use crate::stored::{CountQuery, SavedViews};
+use crate::stored::{BacklogPart, BacklogQuery, CountQuery, SavedViews};
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
 use crate::{Service, Shared, replica};
 
@@ -19,9 +22,18 @@ const KIND: &str = "ticket_view";
 /// The owner of the shared views, and the start of their IDs.
 const SHARED: &str = "shared";
 const SAVED_MAX: usize = 20;
+/// How long callers share the backlog.
+const BACKLOG_LIFETIME: Duration = Duration::from_secs(3);
+
+/// The backlog of all cells, for any caller.
+pub(crate) struct Backlog {
+    parts: Vec<BacklogPart>,
+    missing_cells: Vec<String>,
+}
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListTicketViewsRequest => list(service, call).await,
+    v1::GetTicketBacklogRequest => get_backlog(service, request, call).await,
     v1::SaveTicketViewRequest => save(service, request, call).await,
     v1::DeleteTicketViewRequest => delete(service, request, call).await,
 });
@@ -49,9 +61,16 @@ pub(crate) fn standard() -> Vec<TicketView> {
             filter.without_bot = true;
         }),
         view("mentions", "Mentions", &unmerged, |filter| filter.mentioned = true),
+        view("following", "Following", &ACTIVE, |filter| filter.followed = true),
         view("snoozed", "Snoozed", &[TicketStatus::Snoozed], |_| {}),
         view("pending", "Waiting for customer", &[TicketStatus::Pending], |_| {}),
-        view("active", "All", &ACTIVE, |_| {}),
+        view("active", "Unresolved", &ACTIVE, |_| {}),
+        view("chats", "Waiting chats", &open, |filter| {
+            filter.assignee = Some(String::new());
+            filter.without_bot = true;
+            filter.live = true;
+            filter.conditions.get_or_insert_default().push_channels(v1::TicketChannel::Chat);
+        }),
         view("due", "Due next", &ACTIVE, |filter| filter.by_due_time = true),
         view("breached", "SLA missed", &ACTIVE, |filter| filter.breached = true),
         view("escalated", "Escalated", &ACTIVE, |filter| filter.escalated = true),
@@ -59,7 +78,7 @@ pub(crate) fn standard() -> Vec<TicketView> {
         view("problems", "Problems", &ACTIVE, |filter| filter.problems = true),
         view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
         view("spam", "Spam", &[TicketStatus::Resolved], |filter| filter.spam = true),
-        view("all", "Every ticket", &[], |_| {}),
+        view("all", "All", &[], |_| {}),
     ]
 }
 
@@ -121,6 +140,25 @@ async fn list(
         view.has_more = total.has_more;
     }
     Ok(v1::ListTicketViewsResponse { views, missing_cells: answers.missing_cells })
+}
+
+async fn get_backlog(
+    service: &Service,
+    request: &v1::GetTicketBacklogRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetTicketBacklogResponse, Refusal> {
+    let caller = principal(call)?;
+    let read = async {
+        let ask = |cell| replica::ask_current(service, cell, Kind::Backlog(BacklogQuery {}));
+        let answers = service.context.store.ask_cells(ask).await;
+        let parts = answers.found.into_iter().flat_map(|answer| answer.backlog).collect();
+        Arc::new(Backlog { parts, missing_cells: answers.missing_cells })
+    };
+    let shared = service.backlog.get(BACKLOG_LIFETIME, read).await;
+    Ok(v1::GetTicketBacklogResponse {
+        backlog: Some(backlog::total(&shared.parts, &service.policy()?, caller, request)),
+        missing_cells: shared.missing_cells.clone(),
+    })
 }
 
 /// Executes a change of the shared views or of the caller's own.

@@ -36,6 +36,14 @@ impl Edit<'_> {
         }
     }
 
+    /// Continues a wait that had lasted since a time in Unix milliseconds, unless that is 0.
+    pub(crate) fn resume_wait_since(&mut self, since_wall_ms: u64) {
+        if since_wall_ms != 0 {
+            self.resume_wait();
+            self.backdate_wait(since_wall_ms);
+        }
+    }
+
     /// Ends the wait with a reply by the current actor. This can add entries, so it precedes the
     /// reply's own.
     pub(crate) fn answer_wait(&mut self, wall_ms: u64, is_live: bool) -> ClockUndo {

@@ -135,6 +135,7 @@ async fn articles(assist: &Assist, dialogue: &Dialogue, messages: &[Message]) ->
         customer: String::new(),
         language: dialogue.language.clone(),
         text: model::latest_question(messages),
+        previous: String::new(),
         limit: ARTICLES_MAX,
         record_miss: false,
     };

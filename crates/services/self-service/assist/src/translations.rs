@@ -1,7 +1,7 @@
 //! Translates messages and replies, and keeps the results in the conversation's cell.
 //!
 //! Invariant: the translation of a reply in a conversation is returned only after what the agent
-//! typed is stored, and never changes afterwards. Translations for a ticket are not stored.
+//! typed is stored, and only a redaction changes it. Translations for a ticket are not stored.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use requests::errors::{field_invalid, message_too_large, permission_denied, refu
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity as _, Models as _, Order, PersonalData, Scan, Transaction,
+    DataSubject, Entity as _, Models as _, Order, PersonalData, Redaction, Scan, Transaction,
     locate_conversation, principal,
 };
 
@@ -285,6 +285,32 @@ impl PersonalData for Assist {
                 writes.delete::<Translation>(&translation.id());
             }
             self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// The translations of messages are deleted and made again, because they can reword a secret.
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        if redaction.secrets.is_empty() {
+            return Ok(());
+        }
+        let redact_reply = |translation: &mut Translation| {
+            redaction.mask(&mut translation.text);
+            redaction.mask(&mut translation.original);
+        };
+        for page in self.pages_of(subject).await? {
+            let mut writes = Transaction::default();
+            let (cell, _) = locate_conversation(&page[0].conversation_id)?;
+            for translation in &page {
+                if translation.sequence == 0 {
+                    self.context.store.amend(cell, &translation.id(), redact_reply).await?;
+                } else {
+                    writes.delete::<Translation>(&translation.id());
+                }
+            }
+            if !writes.is_empty() {
+                self.context.store.commit(cell, writes).await?;
+            }
         }
         Ok(())
     }

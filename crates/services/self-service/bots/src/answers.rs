@@ -8,12 +8,12 @@ use service_kit::{Address, ArticleMatch, ArticleQuery, CircuitBreaker};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
-use crate::Service;
 use crate::model::{Answer, Query};
 use crate::recognize::is_request;
 use crate::stored::{Reason, Session};
 use crate::turn::Turn;
 use crate::v1::BotKind;
+use crate::{Service, codes};
 
 /// How long after a message its answer is due, including the time that the turn waited to start. A
 /// bot with a longer time limit has that instead.
@@ -45,6 +45,7 @@ impl Service {
                 customer: turn.conversation.customer.clone(),
                 language: session.language.clone(),
                 text: question,
+                previous: session.previous_questions(),
                 limit: MATCHES_MAX,
                 record_miss: record_miss && !turn.conversation.synthetic,
             };
@@ -87,6 +88,7 @@ impl Service {
             customer: turn.conversation.customer.clone(),
             language: session.language.clone(),
             text: question.clone(),
+            previous: session.previous_questions(),
             limit: MATCHES_MAX,
             record_miss: true,
         };
@@ -105,6 +107,7 @@ impl Service {
             customer: turn.conversation.customer.clone(),
             language: language.to_owned(),
             text: text.to_owned(),
+            previous: String::new(),
             limit: MATCHES_MAX,
             record_miss: false,
         };
@@ -138,8 +141,8 @@ impl Service {
         let found = timeout_at(deadline, crm.orders(&customer)).await;
         let found = found.map(|result| result.map_err(|refusal| refusal.message));
         let mut orders = logged(&customer.account, found)?.unwrap_or_default();
-        let text = text.to_lowercase();
-        let is_named = |id: &str| !id.is_empty() && text.contains(&id.to_lowercase());
+        let text = codes::compact(text);
+        let is_named = |id: &str| !id.is_empty() && text.contains(&codes::compact(id));
         if orders.iter().any(|order| is_named(&order.id)) {
             orders.retain(|order| is_named(&order.id));
         }

@@ -9,6 +9,7 @@ use proto_api::v1::Refusal;
 use regex::{Regex, RegexBuilder};
 use service_kit::{locales, require};
 
+use crate::codes;
 use crate::intent::{self, Intent};
 use crate::model::VALUE_BYTES_MAX;
 use crate::phrases::{self, clauses, strip_end, words};
@@ -16,9 +17,12 @@ use crate::v1::{BotField, FieldFormat};
 
 const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
 const REFERENCE_BYTES_MAX: usize = 40;
-/// The length from which a word of letters and digits is a reference, whatever precedes it. Flight
-/// numbers are shorter.
+/// The length from which a word of letters and digits is a reference, whatever precedes it.
 const EVIDENT_REFERENCE_BYTES: usize = 7;
+/// With this many digits, a shorter one is too, unless it follows a word such as "flight".
+const EVIDENT_REFERENCE_DIGITS: usize = 4;
+/// From this many digits, a number that nothing introduces is a phone number.
+const EVIDENT_PHONE_DIGITS: usize = 9;
 /// Normalized phrases with which a customer points to an earlier message instead of answering.
 const PROTESTS: &str = "already told you|just told you|told you already|i already said|\
     already gave you|see above|schon gesagt|bereits gesagt|déjà dit|已经说过|刚才说了";
@@ -88,7 +92,8 @@ pub(crate) fn validate(field: &BotField, value: &str) -> Option<String> {
         FieldFormat::Pattern => {
             let pattern = whole_pattern(field)?;
             let capitals = value.to_ascii_uppercase();
-            [line, value, capitals].into_iter().find(|form| pattern.is_match(form))
+            let exact = [line, value.clone(), capitals].into_iter().find(|it| pattern.is_match(it));
+            exact.or_else(|| codes::respell(&pattern, &field.pattern, &value))
         }
         FieldFormat::Choice => {
             let given = words(&line);
@@ -108,11 +113,15 @@ pub(crate) fn find(field: &BotField, said: &str) -> Option<String> {
         let is_introduced = || introduces_reference(&said[..place.start]);
         match expected_format(field) {
             FieldFormat::Phone => {
-                (value.starts_with('+') || count_digits(value) >= 9) && !is_introduced()
+                (value.starts_with('+') || count_digits(value) >= EVIDENT_PHONE_DIGITS)
+                    && !is_introduced()
             }
             FieldFormat::Reference => {
                 let has_letter = value.contains(|letter: char| letter.is_ascii_alphabetic());
-                (has_letter && value.len() >= EVIDENT_REFERENCE_BYTES) || is_introduced()
+                let is_code = value.len() >= EVIDENT_REFERENCE_BYTES
+                    || (count_digits(value) >= EVIDENT_REFERENCE_DIGITS
+                        && strip_end(&words(&said[..place.start]), "unrelated").is_none());
+                (has_letter && is_code) || is_introduced()
             }
             FieldFormat::Pattern => value.len() >= 4,
             _ => true,
@@ -145,6 +154,29 @@ pub(crate) fn find_all(fields: &[BotField], said: &str) -> Vec<(String, String)>
     let found = Vec::from_iter(found);
     let is_unique = |value: &str| found.iter().filter(|(_, other)| other == value).count() == 1;
     found.iter().filter(|(_, value)| is_unique(value)).cloned().collect()
+}
+
+/// Returns the values in a customer's messages. The latest message with a field's value decides.
+pub(crate) fn recall(fields: &[BotField], messages: &[String]) -> Vec<(String, String)> {
+    let mut open = fields.to_vec();
+    let mut recalled = Vec::new();
+    for message in messages.iter().rev() {
+        let mut found = find_all(fields, message);
+        // A number alone was the reply to a question, or was meant as a reference.
+        let is_number = count_digits(message) == message.len();
+        if found.is_empty() && is_number && (4..EVIDENT_PHONE_DIGITS).contains(&message.len()) {
+            found = find_all(fields, &format!("#{message}"));
+        }
+        found.retain(|(name, _)| open.iter().any(|field| field.name == *name));
+        open.retain(|field| {
+            let mut values = mentioned(field, message);
+            values.retain(|value| value.contains(char::is_alphabetic));
+            values.dedup();
+            values.len() < 2 && found.iter().all(|(name, _)| *name != field.name)
+        });
+        recalled.extend(found);
+    }
+    recalled
 }
 
 /// Interprets the message that follows a field's question.
@@ -268,6 +300,25 @@ fn places(field: &BotField, text: &str) -> Vec<Range<usize>> {
             places.push(found.range());
         }
     }
+    places.extend(respelled_places(field, text));
+    places
+}
+
+/// Returns the places that match a field's pattern only in another spelling.
+fn respelled_places(field: &BotField, text: &str) -> Vec<Range<usize>> {
+    let has_pattern = field.format() == FieldFormat::Pattern;
+    let Some(pattern) = has_pattern.then(|| whole_pattern(field)).flatten() else {
+        return Vec::new();
+    };
+    let mut places = codes::candidates(&field.pattern, text);
+    places.retain(|place| {
+        let typed = &text[place.clone()];
+        let is_marked =
+            typed.contains(char::is_alphabetic) || introduces_reference(&text[..place.start]);
+        is_marked
+            && !pattern.is_match(&typed.to_ascii_uppercase())
+            && codes::respell(&pattern, &field.pattern, typed).is_some()
+    });
     places
 }
 
@@ -288,7 +339,7 @@ fn named_choice(field: &BotField, text: &str) -> Option<String> {
 }
 
 /// Returns the first item if all items are equal.
-fn only<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn only<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
     let first = items.next()?;
     items.all(|item| item == first).then_some(first)
 }

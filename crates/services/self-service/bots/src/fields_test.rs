@@ -29,6 +29,10 @@ fn value_is_found_in_earlier_messages_only_if_it_is_evident() {
         (Phone, "order 1234567890 of 01.05.2026", None),
         (Pattern, "cancel ab1234 now", Some("AB1234")),
         (Pattern, "cancel AB12345", None),
+        (Pattern, "it was ab-1234", Some("AB1234")),
+        (Pattern, "it was AB 1234", Some("AB1234")),
+        (Pattern, "I ordered in 2024", None),
+        (Reference, "orderd last week mt1001", Some("mt1001")),
         (Choice, "I fly business", Some("Business")),
         (Choice, "anything but business", None),
         (Text, "MT-4711", None),
@@ -51,6 +55,7 @@ fn reply_is_a_value_only_if_it_states_one() {
         (Text, "can I bring my cat", FieldReply::Question),
         (Text, "可以带宠物吗", FieldReply::Question),
         (Text, "Sorry, I don't have it", FieldReply::Declined),
+        (Text, "idk sorry", FieldReply::Declined),
         (Text, "let me talk to a human", FieldReply::Person),
         (Reference, "Sure, it's 88231. Can I add a bag?", value("88231")),
         (Reference, "QWXZPL", value("QWXZPL")),
@@ -101,11 +106,31 @@ fn definition_needs_a_valid_pattern_or_two_choices() {
 fn reply_that_puts_off_or_evades_is_not_free_text() {
     let field = field(FieldFormat::Text);
     let replies = "let me ask my wife|hmm, I have to check with my boss|I'll get back to you|ok|\
-        same as my billing address|just use the one on file|dunno|我问一下我老婆|跟上次一样";
+        same as my billing address|just use the one on file|我问一下我老婆|跟上次一样";
     for text in replies.split('|') {
         assert_eq!(fields::read(&field, text), FieldReply::Invalid, "{text}");
     }
     for text in ["Rose Cottage, Mill Lane", "leave it at the gate", "The One Tower, 5 Bay Road"] {
         assert_eq!(fields::read(&field, text), FieldReply::Value(text.to_owned()));
+    }
+}
+
+#[test]
+fn code_gets_the_case_the_separators_and_the_prefix_of_its_pattern() {
+    let cases = [
+        ("MT-[0-9]{4}", "it is Mt–1001.", Some("MT-1001")),
+        ("MT-[0-9]{4}", "it is mt - 1001", Some("MT-1001")),
+        ("MT-[0-9]{4}", "order no. 1001", Some("MT-1001")),
+        ("MT-[0-9]{4}", "I paid 1001", None),
+        ("MT-[0-9]{4}", "order XY1001", None),
+        ("MT-[0-9]{4}", "mt1001@example.com", None),
+        ("(MT|XY)-[0-9]{4}", "order 1001", None),
+        ("inv_[0-9]{5}", "about INV12345", Some("inv_12345")),
+        ("[0-9]{3}-[0-9]{3}-[0-9]{2}", "order 12345678", Some("123-456-78")),
+        ("[0-9]+-[0-9]+", "order 12345678", None),
+    ];
+    for (pattern, said, expected) in cases {
+        let field = BotField { pattern: pattern.to_owned(), ..field(FieldFormat::Pattern) };
+        assert_eq!(fields::find(&field, said).as_deref(), expected, "{pattern}: {said}");
     }
 }

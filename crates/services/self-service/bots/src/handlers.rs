@@ -147,6 +147,7 @@ impl Service {
                 bot: &v1::Bot::default(),
                 session: &mut session,
                 is_closed: self.closure(&conversation.queue).is_some(),
+                said: &[],
             };
             dialogue.leave(Reason::Supervisor);
             self.end(cell, &conversation, session, false).await?;

@@ -12,7 +12,8 @@ use classifier::{IntentModel, NormalizedText};
 use service_kit::locales;
 use text::{fold, simplified};
 
-use crate::phrases::{self, clauses, consist_of, has, section, strip_end};
+use crate::phrases::{self, clauses, consist_of, has, section, strip_end, strip_start};
+use crate::recognize::is_mistyped;
 
 /// What a message is, other than a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,6 +130,8 @@ pub(crate) fn is_translation(words: &str, key: &'static str) -> bool {
 pub(crate) fn of(text: &str) -> Option<Intent> {
     let is_leaving = consist_of(&phrases::words(text), "leaving", &["filler", "okay", "thanks"]);
     match of_clauses(text) {
+        // Every reply offers a person as choice 0, and each line may be a message of its own.
+        _ if text.lines().any(|line| normalize(line) == "0") => Some(Intent::Person),
         _ if is_leaving => Some(Intent::Leaving),
         pleased @ Some(Intent::Yes | Intent::Thanks) => pleased,
         _ if is_shouting(text) => Some(Intent::Anger),
@@ -168,7 +171,7 @@ fn of_clause(clause: &str) -> Option<Intent> {
     if consist_of(&words, "wait", &["okay", "confirm", "polite", "thanks"]) {
         return Some(Intent::Wait);
     }
-    if is_call_for_person(clause) || has_request_for_person(clause) {
+    if is_call_for_person(clause) || has_request_for_person(clause) || summons_staff(&words) {
         return Some(Intent::Person);
     }
     match RECOGNIZER.label(&words)? {
@@ -204,6 +207,45 @@ fn has_request_for_person(clause: &str) -> bool {
     // A fragment such as "I would like" resembles the examples, but contains none of them.
     let mut parts = parts.filter(|part| (3..words.len()).contains(&part.len()));
     parts.any(|part| has(part, "person") && RECOGNIZER.label(part) == Some("person"))
+}
+
+/// Returns true if a verb asks for a person, whatever precedes it and despite a slip in the noun, as
+/// in "idk just get me a humna".
+fn summons_staff(words: &[String]) -> bool {
+    let summons_at = |start: usize| {
+        let (before, said) = words.split_at(start);
+        let contacted = strip_start(said, "contacting")
+            .and_then(|rest| strip_noun(rest, "staff").or_else(|| strip_noun(rest, "anyone")));
+        let demanded = || strip_noun(strip_start(said, "demanding")?, "staff");
+        // In "I need a person to sign for it", the person is not one of the staff.
+        let is_complete = |rest: &[String]| {
+            rest.is_empty()
+                || consist_of(rest, "urging", &["polite"])
+                || ["polite", "regarding", "joining", "decline"]
+                    .iter()
+                    .any(|name| strip_start(rest, name).is_some())
+        };
+        contacted.or_else(demanded).is_some_and(is_complete) && !ends_in_negation(before)
+    };
+    strip_noun(words, "staff").is_some_and(<[String]>::is_empty) || (0..words.len()).any(summons_at)
+}
+
+/// Removes a noun of a section from the start of `words`, with the words that describe it.
+fn strip_noun<'a>(mut words: &'a [String], name: &str) -> Option<&'a [String]> {
+    while let Some(rest) = strip_start(words, "describing") {
+        words = rest;
+    }
+    let (first, rest) = words.split_first()?;
+    let is_meant = |noun: &Vec<String>| matches!(&noun[..], [meant] if is_mistyped(first, meant));
+    strip_start(words, name).or_else(|| section(name).iter().any(is_meant).then_some(rest))
+}
+
+/// Returns true for "I don't want to", and false for "I don't know".
+fn ends_in_negation(mut words: &[String]) -> bool {
+    while let Some(rest) = strip_end(words, "intending") {
+        words = rest;
+    }
+    strip_end(words, "negating").is_some()
 }
 
 /// Returns true for a bare "ok", which does not say whether an answer has helped.
@@ -258,10 +300,9 @@ pub(crate) fn is_declining(text: &str) -> bool {
     let words = phrases::words(text);
     let is_negative = || of(text) == Some(Intent::No);
     let is_refusal = |phrase: &Vec<String>| {
-        let is_specific = phrase.len() > 2 && phrases::contains(&words, phrase);
-        *phrase == words || (is_specific && is_negative())
+        phrase.len() > 2 && phrases::contains(&words, phrase) && is_negative()
     };
-    section("decline").iter().any(is_refusal)
+    consist_of(&words, "decline", &["filler"]) || section("decline").iter().any(is_refusal)
 }
 
 /// Returns true if a statement without a number begins, after any fillers, with a phrase of a

@@ -158,3 +158,18 @@ fn keeping_things_as_they_are_withdraws_a_request() {
         assert!(!intent::is_withdrawal(text), "{text}");
     }
 }
+
+#[test]
+fn request_for_a_person_is_recognized_among_other_words_and_with_a_slip() {
+    let requests = [
+        "idk just get me a person|i dont know i want a human|agnet|can i speak to somone pls",
+        "look mate i only wanna talk to a real persn about this|I already asked for a human",
+        "I want some person to answer my query|0\nidk|我不知道啊帮我转人工吧|订单号忘了找客服",
+    ];
+    assert_intents(&[Some(Intent::Person)], &requests);
+    let others = "I need a person to sign for it|do I need an agent code|\
+        I don't want an agent|不用给我转人工|我要人工智能的课程";
+    for text in others.split('|') {
+        assert_ne!(intent::of(text), Some(Intent::Person), "{text}");
+    }
+}

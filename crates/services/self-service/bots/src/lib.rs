@@ -6,7 +6,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `model`, `texts` | The dialogue, as a pure state machine. |
-//! | `intent`, `fields`, `phrases` | What a message means, and the values in it. |
+//! | `intent`, `fields`, `codes`, `phrases` | What a message means, and the values in it. |
 //! | `recognize`, `request`, `running` | The dialogue of a procedure, and the turn that runs it. |
 //! | `settings`, `handlers` | The settings and the RPCs. |
 //! | `procedures` | Calls to a company's systems: their definitions, their rules and their runs. |
@@ -20,6 +20,7 @@
 //! customer's orders, so no text can make it reveal anything else.
 
 mod answers;
+mod codes;
 mod ending;
 mod external;
 #[cfg(test)]

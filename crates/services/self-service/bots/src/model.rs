@@ -1,6 +1,7 @@
 //! The dialogue: a state machine that turns a customer's message into at most one reply.
 //!
-//! Invariant: until a handoff has begun, every reply offers a person.
+//! Invariants: until a handoff has begun, every reply offers a person. A customer who has asked for
+//! one, and then cannot give a value, is asked nothing more.
 
 use service_kit::{ArticleMatch, ArticleVerdict, CrmOrder, locales};
 
@@ -74,6 +75,8 @@ pub(crate) struct Dialogue<'a> {
     pub(crate) session: &'a mut Session,
     /// True outside the queue's opening hours.
     pub(crate) is_closed: bool,
+    /// The customer's messages up to this turn, in which a value is sought before it is asked for.
+    pub(crate) said: &'a [String],
 }
 
 pub(crate) fn choice(label: &str, effect: Effect) -> Choice {
@@ -120,6 +123,11 @@ impl Session {
     pub(crate) fn set_field(&mut self, name: &str, value: &str) {
         self.fields.retain(|field| field.name != name);
         self.fields.push(Field { name: name.to_owned(), value: line(value, VALUE_BYTES_MAX) });
+    }
+
+    /// Returns the questions before the latest one, each on a line.
+    pub(crate) fn previous_questions(&self) -> String {
+        self.questions.split_last().map(|(_, earlier)| earlier.join("\n")).unwrap_or_default()
     }
 
     /// Returns the questions, what the bot has shown and the fields, one on each line.
@@ -181,20 +189,14 @@ impl Dialogue<'_> {
         if let Some(chosen) = chosen(&choices, text) {
             return self.choose(chosen);
         }
-        let intent = if intent::normalize(text) == "0" {
-            Some(Intent::Person)
-        } else if intent::is_farewell(text) {
-            Some(Intent::Thanks)
-        } else {
-            intent::of(text)
-        };
+        let intent =
+            if intent::is_farewell(text) { Some(Intent::Thanks) } else { intent::of(text) };
         Step::Reply(match intent {
             Some(Intent::Person) => {
                 // A long request for a person usually says what it is about.
                 if text.len() > 48 {
                     self.note_question(text);
                 }
-                self.take_values(text);
                 self.leave(Reason::Requested)
             }
             Some(Intent::Anger) => {
@@ -313,11 +315,15 @@ impl Dialogue<'_> {
         let offered = match ArticleMatch::verdict(confidences, self.bot.threshold_or_default()) {
             ArticleVerdict::Answer => {
                 let text = shorten(&found[0].text, QUOTE_BYTES_MAX);
-                return if text == self.session.last_answer {
-                    self.reject()
-                } else {
-                    self.answer(&text, &found[..1])
-                };
+                if text != self.session.last_answer {
+                    return self.answer(&text, &found[..1]);
+                }
+                if self.session.failures > 0 || self.is_waiting() {
+                    return self.reject();
+                }
+                // The last answer may also cover a follow-up, so it is offered once more.
+                self.session.failures += 1;
+                &found[..found.len().min(ArticleMatch::OFFERED_MAX)]
             }
             ArticleVerdict::Offer(count) if !self.is_waiting() => &found[..count],
             _ => return self.fail(Reason::LowConfidence),
@@ -444,7 +450,7 @@ impl Dialogue<'_> {
             return None;
         }
         self.session.set_reason(reason);
-        self.take_values(&self.session.questions.join("\n"));
+        self.take_values();
         match reason {
             LowConfidence | RepeatedFailure | Budget => {
                 self.session.farewell = self.text("server.bots.cannotHelp").to_owned();
@@ -487,8 +493,8 @@ impl Dialogue<'_> {
     }
 
     /// Fills the missing fields whose values are in what the customer has said.
-    fn take_values(&mut self, said: &str) {
-        for (name, value) in fields::find_all(&self.bot.fields, said) {
+    fn take_values(&mut self) {
+        for (name, value) in fields::recall(&self.bot.fields, self.said) {
             let is_taken = self.session.fields.iter().any(|field| field.value.contains(&value));
             if !is_taken && !self.has_field(&name) {
                 self.session.set_field(&name, &value);
@@ -515,46 +521,48 @@ impl Dialogue<'_> {
     /// Takes the value of the field that was asked for, or else the description of the request. A
     /// question is passed on to the agent.
     fn collect(&mut self, text: &str) -> Option<String> {
-        let bot = self.bot;
         let intent = intent::of(text);
         if intent == Some(Intent::Wait) && self.session.turns <= TURNS_MAX {
             return self.request_value(self.text("server.bots.ready"));
         }
-        let is_impatient = matches!(intent, Some(Intent::Person | Intent::Anger));
-        match bot.fields.iter().find(|field| field.name == self.session.asked_field) {
-            None => {
-                let words = intent::normalize(text);
-                let is = |key| intent::is_translation(&words, key);
-                if !(words.is_empty() || is("server.bots.skip") || is("server.bots.person")) {
-                    self.note_question(text);
-                    self.take_values(text);
-                }
+        let words = intent::normalize(text);
+        let is_skipped = words.is_empty() || intent::is_translation(&words, "server.bots.skip");
+        let wants_person = self.session.reason() == Reason::Requested;
+        let mut is_done = matches!(intent, Some(Intent::Person | Intent::Anger));
+        let bot = self.bot;
+        if let Some(field) = bot.fields.iter().find(|field| field.name == self.session.asked_field)
+        {
+            if intent::is_question(text) {
+                self.note_question(text);
             }
-            Some(field) => {
-                if intent::is_question(text) {
-                    self.note_question(text);
-                }
-                match fields::read(field, text) {
-                    FieldReply::Value(value) => {
-                        self.session.set_field(&field.name, &value);
-                        self.take_values(text);
-                    }
-                    parsed @ (FieldReply::Question | FieldReply::Invalid)
-                        if !self.session.asked_again =>
-                    {
-                        self.session.asked_again = true;
-                        let remark = match parsed {
-                            FieldReply::Question => self.text("server.bots.questionNoted"),
-                            _ => self.text("server.bots.invalid"),
-                        };
-                        let question = fields::question(field, &self.session.language);
-                        return self.request_value(&format!("{remark}\n{question}"));
-                    }
-                    _ => self.session.set_field(&field.name, ""),
-                }
+            let reply = fields::read(field, text);
+            let is_attempt = text.contains(|sign: char| sign.is_numeric() || sign == '@');
+            let remark = match reply {
+                FieldReply::Question => Some("server.bots.questionNoted"),
+                FieldReply::Invalid if is_attempt || !wants_person => Some("server.bots.invalid"),
+                _ => None,
+            };
+            if let Some(remark) = remark.filter(|_| !self.session.asked_again) {
+                self.session.asked_again = true;
+                let question = fields::question(field, &self.session.language);
+                return self.request_value(&format!("{}\n{question}", self.text(remark)));
             }
+            if let FieldReply::Value(value) = reply {
+                self.session.set_field(&field.name, &value);
+            } else {
+                self.session.set_field(&field.name, "");
+                is_done |= wants_person && !is_skipped;
+            }
+        } else if intent::is_declining(text) && !is_skipped {
+            is_done = true;
+        } else if !(is_skipped
+            || words == "0"
+            || intent::is_translation(&words, "server.bots.person"))
+        {
+            self.note_question(text);
         }
-        match self.next_question().filter(|_| !is_impatient) {
+        self.take_values();
+        match self.next_question().filter(|_| !is_done) {
             Some(question) => self.request_value(&question),
             None => self.hand_off(),
         }

@@ -21,6 +21,7 @@ struct Chat {
     bot: Bot,
     session: Session,
     is_closed: bool,
+    said: Vec<String>,
 }
 
 impl Chat {
@@ -38,11 +39,17 @@ impl Chat {
     }
 
     fn dialogue(&mut self) -> Dialogue<'_> {
-        Dialogue { bot: &self.bot, session: &mut self.session, is_closed: self.is_closed }
+        Dialogue {
+            bot: &self.bot,
+            session: &mut self.session,
+            is_closed: self.is_closed,
+            said: &self.said,
+        }
     }
 
     /// Returns the reply to a message that matches these articles.
     fn say(&mut self, text: &str, found: &[ArticleMatch]) -> String {
+        self.said.push(text.to_owned());
         let reply = match self.dialogue().handle_message(text) {
             Step::Reply(reply) => reply,
             Step::Ask(_) => self.dialogue().receive(Answer::Articles(found.to_vec())),
@@ -148,8 +155,8 @@ fn second_unhelpful_answer_hands_off_with_a_summary() {
 fn fields_are_validated_once_and_never_asked_for_if_already_given() {
     let mut chat = Chat::collecting();
     assert!(chat.say("0", &[]).ends_with("Your email?\n\n[-] Skip"));
-    assert!(chat.say("later", &[]).contains("does not look right"));
-    assert!(chat.say("still later", &[]).starts_with("Your seats?"));
+    assert!(chat.say("jo@example", &[]).contains("does not look right"));
+    assert!(chat.say("Skip", &[]).starts_with("Your seats?"));
     chat.say("1", &[]);
     assert_eq!(chat.end(), (Stage::ToQueue, Reason::Requested));
     assert!(chat.session.note().ends_with("not verified:\n- seats: 1"));
@@ -239,4 +246,43 @@ fn thanks_after_a_lookup_does_not_restart_the_chat() {
     chat.dialogue().handle_message("Has my order shipped yet?");
     chat.dialogue().receive(Answer::Orders(Vec::new()));
     assert!(chat.say("ok thanks", &[]).starts_with("You are welcome."));
+}
+
+#[test]
+fn customer_who_asked_for_a_person_gets_one_after_any_reply_without_a_value() {
+    let replies = "idk|dunno sorry|no clue|later|blah|ok|no|thanks|hello|0|forget it|\
+        just get me a human|不知道|我也不清楚|忘了";
+    for is_closed in [false, true] {
+        for reply in replies.split('|') {
+            let mut chat = Chat { is_closed, ..Chat::collecting() };
+            chat.say("My bag", &[]);
+            chat.say("can i talk to somone", &[]);
+            assert_eq!(chat.session.stage(), Stage::Collecting);
+            assert_eq!(chat.say(reply, &[]), "", "{reply}");
+            assert!(chat.session.is_ending(), "{reply}");
+            assert_eq!(chat.session.reason(), Reason::Requested);
+            assert!(chat.session.fields.iter().all(|field| field.value.is_empty()), "{reply}");
+        }
+    }
+}
+
+#[test]
+fn handoff_takes_values_from_messages_that_were_no_questions() {
+    let mut chat = Chat::collecting();
+    "Booking".clone_into(&mut chat.bot.fields[1].name);
+    chat.said = vec!["thanks, mt1001".to_owned(), "JO@example.com".to_owned()];
+    assert_eq!(chat.say("0\nidk", &[]), "");
+    assert_eq!(chat.end(), (Stage::ToQueue, Reason::Requested));
+    assert!(chat.session.note().ends_with("- email: JO@example.com\n- Booking: mt1001"));
+}
+
+#[test]
+fn follow_up_that_the_last_answer_covers_is_offered_once() {
+    let mut chat = Chat::default();
+    let found = [article("Bags", 90)];
+    chat.say("How many bags?", &found);
+    assert!(chat.say("How heavy can they be?", &found).contains("[1] Bags\n"));
+    assert_eq!(chat.session.previous_questions(), "How many bags?");
+    chat.say("But how heavy?", &found);
+    assert_eq!(chat.end(), (Stage::ToQueue, Reason::RepeatedFailure));
 }

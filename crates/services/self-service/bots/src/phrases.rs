@@ -70,6 +70,12 @@ pub(crate) fn strip_end<'a>(words: &'a [String], name: &str) -> Option<&'a [Stri
     rests.min_by_key(|rest| rest.len())
 }
 
+/// Removes the longest phrase of a section from the start of `words`, if there is one.
+pub(crate) fn strip_start<'a>(words: &'a [String], name: &str) -> Option<&'a [String]> {
+    let rests = section(name).iter().filter_map(|phrase| words.strip_prefix(phrase.as_slice()));
+    rests.min_by_key(|rest| rest.len())
+}
+
 /// Returns true for kana, Han and Hangul, which do not mark where a word ends.
 fn is_unspaced(letter: char) -> bool {
     matches!(letter, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}')

@@ -22,8 +22,9 @@ const SUGGEST_PERCENT: u32 = 35;
 /// How far a procedure must be ahead of the next one to start.
 const LEAD_PERCENT: u32 = 15;
 const SUGGESTED_MAX: usize = 2;
-/// Bounds the work for a long message.
+/// These bound the work for a long message.
 const TERMS_MAX: usize = 48;
+const CLAUSES_MAX: usize = 24;
 
 // The lists are normalized as by `intent::normalize`, and separated by spaces.
 /// Words that do not say what a request is about.
@@ -105,18 +106,26 @@ fn similarity(one: &str, other: &str) -> f32 {
     if one == other {
         return 1.0;
     }
-    let lengths = [one.chars().count(), other.chars().count()];
-    let shorter = lengths[0].min(lengths[1]);
-    let longer = lengths[0].max(lengths[1]);
-    let is_equal = |pair: &(char, char)| pair.0 == pair.1;
-    let prefix = one.chars().zip(other.chars()).take_while(is_equal).count();
-    let suffix = one.chars().rev().zip(other.chars().rev()).take_while(is_equal).count();
+    let shorter = one.chars().count().min(other.chars().count());
+    let prefix = shared_length(one.chars(), other.chars());
     let is_form = (prefix >= 4 && prefix + 1 >= shorter) || prefix >= 6;
+    if is_form || is_mistyped(one, other) { 0.85 } else { 0.0 }
+}
+
+fn shared_length(one: impl Iterator<Item = char>, other: impl Iterator<Item = char>) -> usize {
+    one.zip(other).take_while(|(own, others)| own == others).count()
+}
+
+/// Returns true if two long words differ by at most one keystroke, which is not the first.
+pub(crate) fn is_mistyped(one: &str, other: &str) -> bool {
+    let lengths = [one.chars().count(), other.chars().count()];
+    let longer = lengths[0].max(lengths[1]);
+    let prefix = shared_length(one.chars(), other.chars());
+    let suffix = shared_length(one.chars().rev(), other.chars().rev());
     let differing = longer.saturating_sub(prefix + suffix);
     let has_same_letters = one.chars().all(|letter| other.contains(letter));
-    let is_swap = differing == 2 && shorter == longer && has_same_letters;
-    let is_mistyped = longer >= 5 && prefix >= 1 && (differing <= 1 || is_swap);
-    if is_form || is_mistyped { 0.85 } else { 0.0 }
+    let is_swap = differing == 2 && lengths[0] == lengths[1] && has_same_letters;
+    longer >= 5 && prefix >= 1 && (differing <= 1 || is_swap)
 }
 
 fn best_similarity<'a>(term: &str, others: impl IntoIterator<Item = &'a String>) -> f32 {
@@ -173,13 +182,24 @@ fn prefer_order_lookups<'a>(procedures: &'a [Procedure], candidates: &mut Vec<Ca
     }
 }
 
+/// Returns false for a statement that shares no word with any example, such as a polite line.
+fn matters(clause: &str, examples: &[Vec<Vec<String>>]) -> bool {
+    let is_known = |term: &String| best_similarity(term, examples.iter().flatten().flatten()) > 0.0;
+    intent::is_question(clause) || terms(clause).iter().any(is_known)
+}
+
 /// Returns the procedures that have something in common with a message, best first.
 pub(crate) fn rank<'a>(procedures: &'a [Procedure], text: &str) -> Vec<Candidate<'a>> {
-    let said = terms(text);
     let examples_of = |procedure: &Procedure| {
         Vec::from_iter(procedure.examples.iter().map(|example| terms(example)))
     };
     let examples = Vec::from_iter(procedures.iter().map(examples_of));
+    let mut clauses = Vec::from_iter(phrases::clauses(text).take(CLAUSES_MAX));
+    // A "not" before the request is about something else, but one after it can take it back.
+    let request =
+        String::from_iter(clauses.iter().copied().skip_while(|it| !matters(it, &examples)));
+    clauses.retain(|clause| matters(clause, &examples));
+    let said = terms(&clauses.join(" "));
     // A term that several procedures share, such as "order", says less about any of them.
     let weight = |term: &String| {
         let sharing = examples.iter().filter(|own| own.iter().any(|terms| terms.contains(term)));
@@ -210,9 +230,9 @@ pub(crate) fn rank<'a>(procedures: &'a [Procedure], text: &str) -> Vec<Candidate
         if word_count >= 2 && explained >= 1.0 {
             confidence_percent = confidence_percent.max(START_PERCENT);
         }
-        if differs_by(GENERAL, text, procedure) {
+        if differs_by(GENERAL, &request, procedure) {
             confidence_percent /= 2;
-        } else if differs_by(NEGATIONS, text, procedure) {
+        } else if differs_by(NEGATIONS, &request, procedure) {
             confidence_percent = confidence_percent.min(START_PERCENT - 1);
         }
         candidates.push(Candidate { procedure, example, confidence_percent });

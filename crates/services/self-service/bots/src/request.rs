@@ -8,6 +8,7 @@ use service_kit::{ArticleMatch, ArticleVerdict, locales};
 use crate::fields::{self, FieldReply};
 use crate::intent::{self, Intent};
 use crate::model::{Answer, Dialogue, Step, TURNS_MAX, choice, chosen, remember};
+use crate::phrases;
 use crate::procedures::{Denial, NOT_FOUND};
 use crate::recognize::{self, Decision};
 use crate::request_correction::{self as correction, names};
@@ -182,7 +183,14 @@ impl Dialogue<'_> {
         let articles: &[ArticleMatch] = match &answer {
             Answer::Proposed { call, tokens } => {
                 self.session.tokens = self.session.tokens.saturating_add(*tokens);
-                return self.propose(offer, call.clone());
+                let mut call = call.clone();
+                // During a request, a missing value is one that the customer wants to replace.
+                if let Some(procedure) = offer.called(&call)
+                    && self.session.request.is_none()
+                {
+                    self.recall_values(procedure, question, &mut call);
+                }
+                return self.propose(offer, call);
             }
             Answer::Articles(found) => found,
             Answer::Missing(Reason::LowConfidence) => &[],
@@ -240,18 +248,26 @@ impl Dialogue<'_> {
     /// Starts a procedure with the values in the customer's request.
     fn start(&mut self, offer: &Offer, procedure: &Procedure, said: &str) -> Option<String> {
         let mut call = Call { name: procedure.name.clone(), ..Call::default() };
-        // A second lookup is about something else, and has no confirmation that would show a mix-up.
-        let is_first = self.session.request.is_none() && self.session.actions.is_empty();
-        if is_first || (procedure.changes && self.session.request.is_none()) {
-            let earlier = self.session.questions.join("\n");
-            call.values.extend(fields::find_all(&procedure.fields, &earlier));
-            correction::drop_contested(&procedure.fields, &mut call, &earlier);
-        }
+        self.recall_values(procedure, said, &mut call);
         call.values.extend(fields::find_all(&procedure.fields, said));
         call.values
             .extend(correction::target(&procedure.fields, said).filter(|_| procedure.changes));
         correction::drop_contested(&procedure.fields, &mut call, said);
         self.propose(offer, call)
+    }
+
+    /// Adds the values that the customer has given before, unless they ask about "my other order".
+    fn recall_values(&self, procedure: &Procedure, said: &str, call: &mut Call) {
+        let words = phrases::words(said);
+        let is_another = |at: usize| {
+            let rest = phrases::strip_start(&words[at..], "another");
+            rest.is_some_and(|rest| phrases::has(&rest[..rest.len().min(4)], "purchases"))
+        };
+        if !(0..words.len()).any(is_another) {
+            for (name, value) in fields::recall(&procedure.fields, self.said) {
+                call.values.entry(name).or_insert(value);
+            }
+        }
     }
 
     /// Makes a call the pending request, without its invalid values.
@@ -390,8 +406,11 @@ impl Dialogue<'_> {
         let request = self.session.request.clone().unwrap_or_default();
         let call = request.call();
         let words = intent::normalize(text);
-        if words == "0" || intent::is_translation(&words, "server.bots.person") {
-            return Step::Reply(self.give_up(offer, Reason::Requested));
+        // This comes first, because the message may also give a value or ask for something else.
+        match intent::of(text).filter(|_| picked.is_none()) {
+            Some(Intent::Person) => return Step::Reply(self.give_up(offer, Reason::Requested)),
+            Some(Intent::Anger) => return Step::Reply(self.give_up(offer, Reason::Anger)),
+            _ => {}
         }
         let is_withdrawn = picked.is_none() && intent::is_withdrawal(text);
         if is_withdrawn || text == "-" || intent::is_translation(&words, "server.bots.stop") {
@@ -507,8 +526,6 @@ impl Dialogue<'_> {
             (Effect::Stop, _) => self.stop(),
             (Effect::Correct, _) => self.ask_again(offer, &picked.name),
             (Effect::Reject, _) => self.resume(offer, ""),
-            (_, Some(Intent::Person)) => self.give_up(offer, Reason::Requested),
-            (_, Some(Intent::Anger)) => self.give_up(offer, Reason::Anger),
             _ if !correction::is_replacement(own, call, text, &corrected.values) => {
                 self.ask_what_to_change(offer, own)
             }

@@ -49,12 +49,14 @@ struct Chat {
     bot: Bot,
     session: Session,
     offer: Offer,
+    said: Vec<String>,
 }
 
 impl Chat {
     fn after(messages: &[&str]) -> Self {
         let offer = Offer { procedures: shop(), is_verified: true };
-        let mut chat = Self { bot: Bot::default(), session: Session::default(), offer };
+        let mut chat =
+            Self { bot: Bot::default(), session: Session::default(), offer, said: Vec::new() };
         for message in messages {
             chat.say(message);
         }
@@ -62,10 +64,11 @@ impl Chat {
     }
 
     fn dialogue(&mut self) -> Dialogue<'_> {
-        Dialogue { bot: &self.bot, session: &mut self.session, is_closed: false }
+        Dialogue { bot: &self.bot, session: &mut self.session, is_closed: false, said: &self.said }
     }
 
     fn turn(&mut self, text: &str, is_early: bool, answer: Answer) -> String {
+        self.said.extend(text.lines().map(str::to_owned));
         let offer = self.offer.clone();
         let reply = match self.dialogue().handle_message_with(&offer, text, is_early) {
             Step::Reply(reply) => reply,
@@ -141,12 +144,15 @@ fn uncertain_request_is_offered_with_the_articles_and_keeps_its_value() {
 }
 
 #[test]
-fn lookup_runs_without_a_confirmation_and_the_next_one_asks_again() {
+fn lookup_runs_without_a_confirmation_and_only_one_for_another_order_asks_again() {
     let mut chat = Chat::after(&["Track my order MT-1002"]);
     assert!(chat.session.is_running());
     let run = Run { state: RunState::Succeeded.into(), reply: "Here.".into(), ..Run::default() };
     assert!(chat.report(&run).starts_with("Here.\n\nDid this"));
-    assert!(chat.say("Where is my parcel?").starts_with("Your order?"));
+    chat.say("Where is my parcel?");
+    assert_eq!(chat.value("order"), "MT-1002");
+    chat.report(&run);
+    assert!(chat.say("Where is my other parcel?").starts_with("Your order?"));
 }
 
 #[test]
@@ -323,5 +329,54 @@ fn number_at_the_confirmation_replaces_the_value_only_in_a_correction() {
     for text in ["not A-5001, A-7003", "不对，是A-7003", "A-7003 instead of A-5001"] {
         let mut chat = Chat::after(&["Cancel my order A-5001"]);
         assert!(chat.say(text).contains("- Order number: A-7003\n"), "{text}");
+    }
+}
+
+#[test]
+fn order_number_is_not_asked_for_again_in_any_spelling_or_message() {
+    let dialogues = [
+        "wheres my stuff, orderd last week mt1001",
+        "where is my parcel mt 1001",
+        "track order #1001 pls",
+        "我的包裹到哪了mt1001",
+        "MT1001|where is my parcel?",
+        "1001|track my order",
+        "Cancel my order|mt_1001|no|where is my parcel?",
+        "Cancel my order MT-2002|no|Cancel my order MT-1001|no|where is my parcel?",
+        "Good morning, I am not good with computers. I hope all is well. Track my order, mt1001",
+    ];
+    for messages in dialogues {
+        let mut chat = Chat::after(&[]);
+        for procedure in &mut chat.offer.procedures {
+            procedure.fields[0].set_format(FieldFormat::Pattern);
+            "MT-[0-9]{4}".clone_into(&mut procedure.fields[0].pattern);
+        }
+        let replies = Vec::from_iter(messages.split('|').map(|message| chat.say(message)));
+        assert!(chat.session.is_running(), "{messages}: {replies:?}");
+        assert_eq!(chat.value("order"), "MT-1001", "{messages}");
+    }
+    assert_eq!(Chat::after(&[dialogues[0]]).value("order"), "mt1001");
+    let mut unclear = Chat::after(&["I have MT-1001 and MT-1002"]);
+    assert!(unclear.say("Where is my parcel?").starts_with("Your order?"));
+}
+
+#[test]
+fn request_for_a_person_ends_every_step_of_a_procedure() {
+    let steps: [&[&str]; 5] = [
+        &[],
+        &["Where is my parcel?"],
+        &["Where is my parcel?", "idk"],
+        &["Change my address for order MT-1002"],
+        &["Cancel my order MT-1002"],
+    ];
+    let requests = "idk just get me a person|0\nidk|i dont know i want to talk to a humna|\
+        track my order, or let me speak to someone|MT-1003 agent pls|不知道给我转人工";
+    for step in steps {
+        for request in requests.split('|') {
+            let mut chat = Chat::after(step);
+            chat.say(request);
+            let end = (chat.session.stage(), chat.session.reason());
+            assert_eq!(end, (Stage::ToQueue, Reason::Requested), "{step:?} {request}");
+        }
     }
 }

@@ -13,7 +13,6 @@ use service_kit::{Stored, Transaction, contended, locales};
 use tokio::time::timeout;
 
 use crate::Service;
-use crate::model::Dialogue;
 use crate::procedures::Denial;
 use crate::request::Offer;
 use crate::stored::{Proposal, Run, Session, Stage};
@@ -70,7 +69,7 @@ impl Service {
         let run_of = |session: &Session| session.request.as_ref().map(|own| own.run_id.clone());
         let has_moved_on =
             current.as_ref().is_some_and(|current| run_of(&current.value) != run_of(session));
-        let mut dialogue = Dialogue { bot: &turn.bot, session, is_closed: turn.is_closed };
+        let mut dialogue = turn.dialogue(session);
         let (stored, reply) = match outcome {
             Err(denial) => (stored, dialogue.deny(&denial)),
             // A handoff or an erasure has deleted the session, which must not come back.

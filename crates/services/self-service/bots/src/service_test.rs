@@ -179,7 +179,8 @@ impl Knowledge for World {
         if query.text.contains("gift voucher") {
             return Ok(vec![tools_test::injected_article()]);
         }
-        let matches = query.text.contains("bag");
+        let matches = query.text.contains("bag")
+            || (query.text.contains("they") && query.previous.contains("bag"));
         Ok(Vec::from_iter(matches.then(|| article("Bags", 90))))
     }
 }
@@ -545,4 +546,26 @@ async fn message_just_before_the_close_is_handed_off_unless_it_is_thanks() {
         fixture.clock.advance_ms(1_000);
         assert_eq!(fixture.settled(&id).await.summary.state(), expected, "{text}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_for_a_person_after_a_long_text_reaches_the_queue() {
+    for kind in [v1::BotKind::BuiltIn, v1::BotKind::Llm] {
+        let fixture = Fixture::new(enabled(kind)).await;
+        let id = fixture.open();
+        fixture.write(&id, &format!("bags: {}", "A long story. ".repeat(300)));
+        fixture.write(&id, "0");
+        let found = fixture.say(&id, "idk").await;
+        assert_eq!(found.summary.state(), Queued);
+        assert!(found.notes[0].contains("asked for a person"), "{:?}", found.notes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_gets_the_question_before_a_follow_up() {
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let id = fixture.open();
+    fixture.say(&id, "How many bags?").await;
+    let found = fixture.say(&id, "How heavy can they be?").await;
+    assert!(found.replies[1].contains("[1] Bags"), "{:?}", found.replies);
 }

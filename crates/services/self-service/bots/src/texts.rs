@@ -44,6 +44,16 @@ pub(crate) fn shorten(text: &str, bytes_max: usize) -> String {
     }
 }
 
+/// Like [`shorten`], but keeps the end too, where a customer's request usually is.
+pub(crate) fn abridge(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_owned();
+    }
+    let half = bytes_max / 2;
+    let start = truncate(text, text.len() - half).len();
+    format!("{}\n{}", shorten(text, half), &text[start..])
+}
+
 /// Like [`shorten`], on one line, so that the text cannot imitate other lines of a note or a list.
 pub(crate) fn line(text: &str, bytes_max: usize) -> String {
     shorten(&Vec::from_iter(text.split_whitespace()).join(" "), bytes_max)

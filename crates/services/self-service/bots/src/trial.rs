@@ -7,7 +7,7 @@ use requests::errors::field_invalid;
 use service_kit::{ArticleMatch, CONTROL_GROUP, locales};
 
 use crate::intent::{self, Intent};
-use crate::model::{Answer, Dialogue, Query, Step};
+use crate::model::{Answer, Query, Step};
 use crate::stored::{Call, Effect, Session, Settings, Stage};
 use crate::texts::{self, join};
 use crate::turn::{Turn, new_session};
@@ -89,8 +89,7 @@ impl Service {
         }
         let turn = self.trial_turn(request).await?;
         let mut session = new_session(&turn.conversation);
-        let mut dialogue =
-            Dialogue { bot: &turn.bot, session: &mut session, is_closed: turn.is_closed };
+        let mut dialogue = turn.dialogue(&mut session);
         let mut response = TestBotResponse {
             intent: intent_of(text).into(),
             answer_threshold_percent: turn.bot.threshold_or_default(),
@@ -143,6 +142,7 @@ impl Service {
             revision: settings.as_ref().map_or(0, |stored| stored.revision),
             bot: settings.and_then(|stored| stored.value.bot).unwrap_or_default(),
             offer: self.offer(account, request.verified)?,
+            said: vec![request.text.clone()],
             written_wall_ms: self.context.now_ms(),
             ..Turn::default()
         })

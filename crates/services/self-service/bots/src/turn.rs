@@ -17,10 +17,10 @@ use requests::errors::{is_conversation_gone, is_transient, refusal};
 use service_kit::{DAY_MS, Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::Service;
-use crate::model::{Dialogue, INPUT_BYTES_MAX, Query, Step};
+use crate::model::{Dialogue, INPUT_BYTES_MAX, Query, Step, TURNS_MAX};
 use crate::request::Offer;
 use crate::stored::{Reason, RequestStep, Session, Settings, Stage, Wakeup};
-use crate::texts::{join, shorten};
+use crate::texts::{abridge, join};
 use crate::v1::Bot;
 use crate::wire::EarlierMessage;
 
@@ -34,7 +34,9 @@ const RECHECK_MS: u64 = 600_000;
 const POLL_MS: u64 = 300;
 /// The delay after a refusal that may last, such as that of a quarantined conversation.
 const BLOCKED_RETRY: RetryPolicy = RetryPolicy::fixed(10_000);
-const HISTORY_ITEMS: u64 = 20;
+const HISTORY_ITEMS: usize = 20;
+/// How far a turn reads back: a message and a reply for each turn that a conversation can have.
+const EARLIER_ITEMS: u64 = 2 * TURNS_MAX as u64;
 const PAGE_SIZE: u32 = 200;
 
 /// What a turn knows.
@@ -54,6 +56,8 @@ pub(crate) struct Turn {
     pub(crate) has_staff_reply: bool,
     /// The messages before the new ones.
     pub(crate) history: Vec<EarlierMessage>,
+    /// The customer's messages, including the new ones.
+    pub(crate) said: Vec<String>,
     /// The customer's new messages, if there are any.
     pub(crate) text: Option<String>,
     /// When the first of them was stored.
@@ -62,6 +66,12 @@ pub(crate) struct Turn {
     pub(crate) sequence: u64,
     /// True if the transcript continues after that item.
     pub(crate) has_more: bool,
+}
+
+impl Turn {
+    pub(crate) fn dialogue<'a>(&'a self, session: &'a mut Session) -> Dialogue<'a> {
+        Dialogue { bot: &self.bot, session, is_closed: self.is_closed, said: &self.said }
+    }
 }
 
 pub(crate) fn new_session(conversation: &ConversationSummary) -> Session {
@@ -167,6 +177,7 @@ impl Service {
             bot,
             revision,
             history: Vec::new(),
+            said: Vec::new(),
             text: None,
             written_wall_ms: 0,
             sequence: session.handled_sequence,
@@ -201,7 +212,7 @@ impl Service {
         let handled = turn.sequence;
         let request = GetTranscriptRequest {
             conversation_id: turn.conversation.conversation_id.clone(),
-            after_sequence: handled.saturating_sub(HISTORY_ITEMS),
+            after_sequence: handled.saturating_sub(EARLIER_ITEMS),
             page_size: PAGE_SIZE,
         };
         let page = self.context.api.call_as_system(&request).await?;
@@ -211,7 +222,8 @@ impl Service {
                 continue;
             };
             let author = message.author.unwrap_or_default().kind();
-            let text = shorten(text::trim(&message.text), INPUT_BYTES_MAX);
+            let text = abridge(text::trim(&message.text), INPUT_BYTES_MAX);
+            turn.said.extend((author == AuthorKind::Customer).then(|| text.clone()));
             turn.is_early |= author == AuthorKind::Bot && turn.text.is_some();
             match author {
                 AuthorKind::Customer if item.sequence > handled => {
@@ -219,7 +231,7 @@ impl Service {
                         turn.written_wall_ms = item.wall_ms;
                         String::new()
                     });
-                    turn.text = Some(shorten(&join(&[&earlier, &text], "\n"), INPUT_BYTES_MAX));
+                    turn.text = Some(abridge(&join(&[&earlier, &text], "\n"), INPUT_BYTES_MAX));
                 }
                 AuthorKind::Customer | AuthorKind::Bot => turn
                     .history
@@ -230,7 +242,7 @@ impl Service {
                 AuthorKind::System | AuthorKind::Unspecified => turn.is_early = true,
             }
         }
-        let excess = turn.history.len().saturating_sub(HISTORY_ITEMS as usize);
+        let excess = turn.history.len().saturating_sub(HISTORY_ITEMS);
         turn.history.drain(..excess);
         turn.has_more = page.has_more;
         turn.is_early |= page.has_more;
@@ -247,7 +259,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         let is_idle = self.context.now_ms() >= idle_at_ms(session);
         let failures = session.failures;
-        let mut dialogue = Dialogue { bot: &turn.bot, session, is_closed: turn.is_closed };
+        let mut dialogue = turn.dialogue(session);
         let reply = match &turn.text {
             // The customer now answers a person, so a yes must not confirm the bot's request.
             _ if turn.has_staff_reply => dialogue.leave(Reason::Supervisor),

@@ -11,8 +11,8 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Scan,
-    ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+    CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Redaction,
+    Scan, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
 };
 
 use crate::Service;
@@ -170,6 +170,18 @@ impl Timer for Sweeper {
     }
 }
 
+fn redact_session(session: &mut Session, redaction: &Redaction) {
+    let labels = session.choices.iter_mut().map(|choice| &mut choice.label);
+    let values = session.fields.iter_mut().map(|field| &mut field.value);
+    let call = session.request.as_mut().and_then(|request| request.call.as_mut());
+    let arguments = call.into_iter().flat_map(|call| call.values.values_mut());
+    let lines = session.questions.iter_mut().chain(&mut session.actions);
+    let answers = [&mut session.last_answer, &mut session.farewell];
+    for text in labels.chain(values).chain(arguments).chain(lines).chain(answers) {
+        redaction.mask_excerpt(text);
+    }
+}
+
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
@@ -192,5 +204,15 @@ impl PersonalData for Service {
             store.commit(cell, writes).await?;
         }
         self.erase_runs(&subject.identity).await
+    }
+
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let sessions = store.get_by_conversation::<Session>(&subject.conversation_ids).await?;
+        for (cell, session) in sessions {
+            let redact = |session: &mut Session| redact_session(session, redaction);
+            store.amend(cell, &session.conversation_id, redact).await?;
+        }
+        self.redact_runs(subject, redaction).await
     }
 }

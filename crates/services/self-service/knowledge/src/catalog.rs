@@ -2,26 +2,33 @@
 //!
 //! Full-text search finds the candidates, with one document for each article, and `ranking` orders
 //! them. Translations of one article count as one result. All methods block.
+//!
+//! Each clause of a message is ranked first, and the results are those for the clauses that matter.
+//! So polite lines around a question neither change its results nor lower their confidence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fulltext::{Document, Error, Index, Query};
 use parking_lot::Mutex;
+use service_kit::ArticleMatch;
 
 use crate::confidence::{self, Rating};
 use crate::model::split_id;
 use crate::ranking::{Candidate, Evidence, Lengths, Profile, Reading, Weights};
-use crate::semantic::{self, Embedding};
+use crate::semantic::{self, Embedding, Embeddings};
 use crate::v1::ArticleContent;
 use crate::wording::{keywords, plain};
-use crate::{language, markdown};
+use crate::{language, markdown, question};
 
 /// The number of articles that full-text search passes to the ranking.
 const CANDIDATES: usize = 20;
 /// The number of articles that the embeddings add to them, at most.
 const SEMANTIC_CANDIDATES: usize = 10;
-const QUERY_CHARS_MAX: usize = 500;
+/// A clause matters if its best score is this share of the best clause's.
+const CLAUSE_SHARE_MIN: f32 = 0.7;
+/// The article that answers a follow-up has this share of the best score for its subject.
+const SUBJECT_SHARE_MIN: f32 = 0.6;
 /// Each update adds a segment to the full-text index, so it is rebuilt after this many.
 const UPDATES_MAX: u32 = 16;
 /// Nothing is found unless a leading result has this share of the question's significant words.
@@ -58,8 +65,10 @@ pub(crate) enum Source {
 /// A question to a [`Catalog`].
 #[derive(Debug, Clone, Default)]
 pub struct Search {
-    /// The question, of which the first 500 characters are used.
+    /// The question, of which the first 2,000 characters are used.
     pub text: String,
+    /// The questions before it, one on each line, which a follow-up is read with. May be empty.
+    pub previous: String,
     /// The reader's language tag. May be empty.
     pub language: String,
     /// True if internal articles may be found.
@@ -69,8 +78,17 @@ pub struct Search {
 }
 
 impl Search {
-    pub(crate) fn question(&self) -> String {
-        self.text.chars().take(QUERY_CHARS_MAX).collect()
+    /// Returns the texts whose embeddings a semantic search needs.
+    pub(crate) fn texts(&self) -> BTreeSet<String> {
+        let message = question::beginning(&self.text);
+        let context = question::context(&message, &self.previous);
+        let mut texts = BTreeSet::new();
+        for message in context.iter().chain([&message]) {
+            let clauses = question::clauses(message);
+            texts.insert(semantic::input(&clauses.join(" ")));
+            texts.extend(clauses.iter().map(|clause| semantic::input(clause)));
+        }
+        texts
     }
 }
 
@@ -95,6 +113,41 @@ impl Found {
 struct Topic<'a> {
     entry: &'a Arc<Entry>,
     rating: Rating,
+}
+
+/// A text with its candidates.
+struct Ranking<'a> {
+    text: String,
+    embedding: Option<Embedding>,
+    reading: Reading,
+    /// Sorted, best first.
+    topics: Vec<Topic<'a>>,
+}
+
+impl Ranking<'_> {
+    fn best_score(&self) -> f32 {
+        self.topics.first().map_or(0.0, |topic| topic.rating.score())
+    }
+
+    /// Returns false if the articles share only incidental words with the text.
+    fn is_related(&self) -> bool {
+        self.topics.iter().take(LEADING).any(|Topic { rating, .. }| {
+            rating.evidence.coverage >= COVERAGE_MIN || rating.lift >= semantic::LIFT_MIN
+        })
+    }
+
+    /// Returns true if a clause is related, whatever the others say. A short one without spaces often
+    /// is by chance, because characters also match as parts of other words.
+    fn stands_out(&self) -> bool {
+        self.is_related() && !self.reading.is_unspaced
+    }
+
+    /// Returns true if an article, in any language, is among the closest ones.
+    fn is_close(&self, entry: &Entry) -> bool {
+        let least = SUBJECT_SHARE_MIN * self.best_score();
+        let mut close = self.topics.iter().take_while(|topic| topic.rating.score() >= least);
+        close.any(|topic| split_id(&topic.entry.id).0 == split_id(&entry.id).0)
+    }
 }
 
 /// The searchable form of a set of articles.
@@ -174,18 +227,84 @@ impl Catalog {
     /// # Errors
     /// Fails if the full-text index cannot be read.
     pub fn search(&self, search: &Search) -> Result<Vec<Found>, Error> {
-        self.search_with(search, None)
+        self.search_with(search, &Embeddings::new())
     }
 
-    /// Like [`Self::search`], and also compares the question's embedding, if there is one.
+    /// Like [`Self::search`], and also compares the embeddings of [`Search::texts`], if it gets them.
     pub(crate) fn search_with(
         &self,
         search: &Search,
-        embedding: Option<&Embedding>,
+        embeddings: &Embeddings,
     ) -> Result<Vec<Found>, Error> {
-        let question = self.weights.read(&search.question());
-        let topics = self.topics(&question, search, embedding)?;
-        Ok(results(&question, &topics, search.limit))
+        let message = question::beginning(&search.text);
+        let alone = self.rank_message(&message, search, embeddings)?;
+        let found = results(&alone, search.limit);
+        let Some(context) = question::context(&message, &search.previous) else {
+            return Ok(found);
+        };
+        // A short message such as "and lost bags?" can also change the subject.
+        let names_subject = !found.is_empty() && question::subject_size(&message) > 0;
+        let is_answer =
+            |best: &Found| best.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
+        if names_subject && found.first().is_some_and(is_answer) {
+            return Ok(found);
+        }
+        let context = self.rank_message(&context, search, embeddings)?;
+        let mut together = self.rank_together(&[&context, &alone], search)?;
+        let subject = if names_subject { &alone } else { &context };
+        together.topics.retain(|topic| subject.is_close(topic.entry));
+        let with_context = results(&together, search.limit);
+        Ok(if with_context.is_empty() { found } else { with_context })
+    }
+
+    /// Ranks the articles for the clauses of a message that match well, or that ask something.
+    fn rank_message(
+        &self,
+        message: &str,
+        search: &Search,
+        embeddings: &Embeddings,
+    ) -> Result<Ranking<'_>, Error> {
+        let rank = |text: String| {
+            let embedding = embeddings.get(&semantic::input(&text)).cloned();
+            self.rank(text, embedding, search)
+        };
+        let clauses = question::clauses(message);
+        let whole = clauses.join(" ");
+        let count = clauses.len();
+        let mut kept = clauses.into_iter().map(rank).collect::<Result<Vec<_>, _>>()?;
+        if kept.iter().any(Ranking::stands_out) {
+            kept.retain(|clause| clause.is_related() || question::is_asking(&clause.text));
+        }
+        let least = CLAUSE_SHARE_MIN * kept.iter().map(Ranking::best_score).fold(0.0, f32::max);
+        kept.retain(|clause| clause.best_score() >= least || question::is_asking(&clause.text));
+        let together = match kept.len() {
+            1 => return Ok(kept.remove(0)),
+            all if all == count => rank(whole)?,
+            _ => self.rank_together(&Vec::from_iter(&kept), search)?,
+        };
+        if together.is_related() {
+            return Ok(together);
+        }
+        // No article has enough of the words of all clauses, but one may have those of one clause.
+        let related = kept.into_iter().filter(Ranking::stands_out);
+        Ok(related.max_by(|a, b| a.best_score().total_cmp(&b.best_score())).unwrap_or(together))
+    }
+
+    fn rank_together(&self, parts: &[&Ranking<'_>], search: &Search) -> Result<Ranking<'_>, Error> {
+        let text = Vec::from_iter(parts.iter().map(|part| part.text.as_str())).join(" ");
+        let embeddings = Vec::from_iter(parts.iter().filter_map(|part| part.embedding.as_ref()));
+        self.rank(text, Embedding::between(&embeddings), search)
+    }
+
+    fn rank(
+        &self,
+        text: String,
+        embedding: Option<Embedding>,
+        search: &Search,
+    ) -> Result<Ranking<'_>, Error> {
+        let reading = self.weights.read(&text);
+        let topics = self.topics(&reading, search, embedding.as_ref())?;
+        Ok(Ranking { text, embedding, reading, topics })
     }
 
     /// Returns the candidates, best first.
@@ -253,6 +372,7 @@ fn add(
         title: &plain(&content.title),
         text: &format!("{}\n{body}", plain(&content.questions.join("\n"))),
         filters: (!content.internal).then(|| PUBLIC_FILTER.to_owned()).as_slice(),
+        ..Document::default()
     })?;
     let substitute = content.questions.is_empty().then_some(&excerpt);
     let phrases = (content.questions.iter().chain([&content.title])).chain(substitute);
@@ -292,13 +412,11 @@ fn merge<'a>(translations: &[Topic<'a>], tag: &str) -> Option<Topic<'a>> {
     })
 }
 
-/// Turns sorted topics into results, without those that share only incidental words.
-fn results(question: &Reading, topics: &[Topic<'_>], limit: usize) -> Vec<Found> {
+/// Turns a ranking into results, without those that share only incidental words.
+fn results(ranking: &Ranking<'_>, limit: usize) -> Vec<Found> {
+    let topics = &ranking.topics;
     let ratings = Vec::from_iter(topics.iter().map(|topic| topic.rating));
-    let is_related = |rating: &Rating| {
-        rating.evidence.coverage >= COVERAGE_MIN || rating.lift >= semantic::LIFT_MIN
-    };
-    if !ratings.iter().take(LEADING).any(is_related) {
+    if !ranking.is_related() {
         return Vec::new();
     }
     let least = SCORE_SHARE_MIN * ratings.first().map_or(0.0, Rating::score);
@@ -308,5 +426,72 @@ fn results(question: &Reading, topics: &[Topic<'_>], limit: usize) -> Vec<Found>
         is_good: confidence >= 0.5 || topic.rating.evidence.coverage > 0.6,
     };
     let kept = topics.iter().take_while(|topic| topic.rating.score() >= least);
-    kept.zip(confidence::estimate(question, &ratings)).take(limit).map(found).collect()
+    kept.zip(confidence::estimate(&ranking.reading, &ratings)).take(limit).map(found).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use service_kit::ArticleVerdict;
+
+    use super::*;
+
+    const ARTICLES: [(&str, &str, &str); 9] = [
+        ("delivery", "How long does delivery take?", "Parcels arrive in three days."),
+        ("postage", "How much does delivery cost?", "It is free for large orders."),
+        ("refund", "When will I get my refund?", "Refunds are paid within a week."),
+        ("wrapping", "Gift wrapping", "Choose it at checkout, for 3 euros."),
+        ("cancel-order", "Cancel an order", "Open the order before it is packed."),
+        ("cancel-plan", "Cancel a subscription", "Open the subscription in your account."),
+        ("password", "Reset your password", "Use the link on the sign-in page."),
+        ("invoice", "如何开发票？", "在订单页面申请，三天内寄出。"),
+        ("dispatch", "下单后多久发货？", "两天内发出。"),
+    ];
+
+    /// Returns the ID and the confidence of each result.
+    fn ask(previous: &str, text: &str) -> Vec<(String, u32)> {
+        let articles = ARTICLES.map(|(id, title, body)| {
+            let (title, body) = (title.to_owned(), body.to_owned());
+            (id.to_owned(), ArticleContent { title, body, ..ArticleContent::default() })
+        });
+        let (text, previous) = (text.to_owned(), previous.to_owned());
+        let search = Search { text, previous, limit: 3, ..Search::default() };
+        let found = Catalog::new(articles).unwrap().search(&search).unwrap();
+        found.iter().map(|hit| (hit.entry.id.clone(), hit.confidence_percent)).collect()
+    }
+
+    #[test]
+    fn unrelated_clauses_do_not_lower_the_confidence() {
+        let question = "How do I reset my password?";
+        let story = "My nephew lent me his laptop yesterday. ".repeat(14);
+        for before in ["Greetings from sunny Lisbon! I adore this brand. ", &story] {
+            let found = ask("", &format!("{before}\n{question}\nWarmly, Ines"));
+            assert_eq!(found[0].0, "password");
+            assert!(found[0].1 >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT, "{before}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn follow_up_is_read_with_the_question_before_it() {
+        for (previous, text, expected) in [
+            ("I am waiting for a refund", "how long does it take?", "refund"),
+            ("Do you do gift wrapping?", "how much does it cost?", "wrapping"),
+            ("I have a subscription", "can I cancel it?", "cancel-plan"),
+            ("I have placed an order", "can I cancel it?", "cancel-order"),
+            ("怎么开发票", "要多久？", "invoice"),
+        ] {
+            let found = ask(previous, text);
+            assert_eq!(found[0].0, expected, "{previous} {text}");
+            let verdict = ArticleMatch::verdict(found.iter().map(|hit| hit.1), 75);
+            assert_ne!(verdict, ArticleVerdict::Nothing, "{previous} {text}");
+        }
+    }
+
+    #[test]
+    fn change_of_subject_is_read_alone() {
+        let previous = "When will I get my refund?";
+        for text in ["How do I reset my password?", "who won the match in Lisbon"] {
+            assert_eq!(ask(previous, text), ask("", text));
+        }
+        assert_eq!(ask(previous, "and what about gift wrapping?")[0].0, "wrapping");
+    }
 }

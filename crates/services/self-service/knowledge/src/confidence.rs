@@ -1,29 +1,36 @@
-//! Estimates for each candidate the probability that it answers a question.
+//! Estimates for each candidate how sure it is to answer a question.
 //!
-//! It is the product of three estimates: that any article answers the question, that this one does
-//! and not its rivals, and that the question is not a near miss. So the confidences of one search
-//! add up to at most 1, and the sum of the first three says whether they are worth offering.
+//! Two logistic regressions serve two decisions, whose mistakes differ in cost:
 //!
-//! The first estimate is a logistic regression. It was fitted to English and Chinese FAQs and to
-//! Banking77 (Casanueva et al., 2020), with 3 to 125 articles, 0 to 160 sample questions for each,
-//! unrelated questions, and the embeddings of two MiniLM models. The other constants were chosen on
-//! the same data, in favor of right answers over more answers. `.ci/full article-search` measures a
-//! change.
+//! - A wrong answer misleads, so the best article is [`certain`] only if the question and one of its
+//!   phrases have the same decisive words. This is calibrated on near misses: at most 8% of the
+//!   questions about a removed article may get another one as their answer.
+//! - A needless choice costs one click, so the leading articles are offered whenever the question is
+//!   [`related`] to them. This is calibrated so that the bot withholds the right article from at most
+//!   4% of the questions.
+//!
+//! They were fitted to 13 FAQs in English and Chinese, most of them made from Banking77 (Casanueva et
+//! al., 2020), with 20 to 77 articles and 0 to 100 sample questions for each, and with the embeddings
+//! of all-MiniLM-L6-v2. `.ci/full article-search embeddings` measures a change.
+
+use service_kit::ArticleMatch;
 
 use crate::ranking::{Evidence, Reading};
 
 /// The weight of a lift, relative to the score from keywords.
 const LIFT_WEIGHT: f32 = 1.5;
-/// If the articles have less of a question's words, it may be in another language, and only the
-/// embeddings can tell whether it is in scope.
-const KNOWN_MIN: f32 = 0.35;
-/// The least log odds for a question such as "the lamp is damaged", whose other words no
-/// article has. They are enough to offer an article, and too low to answer with it.
-const SHARED_SUBJECT_MIN: f32 = -0.4;
-/// With less of the question's words, a shared subject is incidental.
-const SHARED_COVERAGE_MIN: f32 = 0.25;
 /// Outside this range, the number of articles has no further effect.
-const ARTICLES: (usize, usize) = (10, 300);
+const ARTICLES: (usize, usize) = (15, 100);
+/// The second article is a rival unless the best one leads by this share of its score.
+const CLEAR_LEAD: f32 = 0.3;
+/// From this cosine, a question repeats a title or a sample question.
+const REPETITION_COSINE: f32 = 0.98;
+const REPETITION_CONFIDENCE: f32 = 0.95;
+/// What the leading articles share if the question is surely related, but none of them is certain.
+/// At even odds, their sum is the threshold for an offer, after each is rounded down.
+const UNCERTAIN_CONFIDENCE: f32 = 0.47;
+/// How much a lead in the score counts when they share it.
+const SHARPNESS: f32 = 4.0;
 
 /// What is known about one candidate.
 #[derive(Clone, Copy)]
@@ -39,59 +46,82 @@ impl Rating {
     }
 }
 
+/// What the two estimates are made from.
+struct Signals {
+    best: Evidence,
+    score: f32,
+    /// The best article's lift, or `None` in a search by keywords alone.
+    lift: Option<f32>,
+    /// From 0 for a clear lead to [`CLEAR_LEAD`] for a tie.
+    rivalry: f32,
+    /// 1 for an article with one phrase, and less with more. A good match scores less with few.
+    sparseness: f32,
+    /// 1 if most of the article's phrases are the start of its body, and less with sample questions.
+    prose: f32,
+    /// How well the nearest phrases of all articles together predict the question.
+    explained: f32,
+    /// The weighted share of the question's words that any article has.
+    known: f32,
+    /// The logarithm of the number of articles. With more, one matches by chance more often.
+    size: f32,
+    /// 1 for a script without spaces, whose characters and pairs score less than words, or else 0.
+    unspaced: f32,
+}
+
 /// Returns the confidence in each candidate. They must be sorted, best first.
 pub(crate) fn estimate(question: &Reading, ratings: &[Rating]) -> Vec<f32> {
-    let Some(best) = ratings.first() else {
+    let Some((best, rivals)) = ratings.split_first() else {
         return Vec::new();
     };
-    let (in_scope, sharpness) = if ratings.iter().all(|rating| rating.lift <= 0.0) {
-        (in_scope(question, best, ratings), sharpness(question, best))
-    } else if question.known < KNOWN_MIN {
-        (-2.7 + 16.0 * best.lift - 0.9 * size(question), 10.0)
-    } else {
-        let in_scope = 0.7 * in_scope(question, best, ratings) + 7.4 * best.lift - 1.5;
-        (in_scope, 0.8 * sharpness(question, best))
+    let phrases = best.evidence.phrases.max(1) as f32;
+    let lead = 1.0 - rivals.first().map_or(0.0, Rating::score) / best.score().max(f32::EPSILON);
+    let signals = Signals {
+        best: best.evidence,
+        score: best.score(),
+        lift: ratings.iter().any(|rating| rating.lift > 0.0).then_some(best.lift),
+        rivalry: (CLEAR_LEAD - lead).max(0.0),
+        sparseness: phrases.sqrt().recip(),
+        prose: if best.evidence.has_body { (2.0 / phrases).min(1.0) } else { 0.0 },
+        explained: ratings.iter().map(|rating| rating.evidence.regression).sum(),
+        known: question.known,
+        size: (question.articles.clamp(ARTICLES.0, ARTICLES.1) as f32).ln(),
+        unspaced: f32::from(question.is_unspaced),
     };
-    let odds = |rating: &Rating| (sharpness * (rating.score() - best.score())).exp();
-    let total: f32 = ratings.iter().map(odds).sum();
-    let answerable = logistic(in_scope) * (1.0 - near_miss(&best.evidence));
-    ratings.iter().map(|rating| answerable * odds(rating) / total).collect()
+    let is_repeated = |rating: &Rating| rating.evidence.nearest >= REPETITION_COSINE;
+    let mut certainty = logistic(certain(&signals));
+    if is_repeated(best) && !rivals.iter().any(is_repeated) {
+        certainty = certainty.max(REPETITION_CONFIDENCE);
+    }
+    let shared = UNCERTAIN_CONFIDENCE * logistic(related(&signals));
+    let odds = |rating: &Rating| (SHARPNESS * (rating.score() - best.score())).exp();
+    let total: f32 = ratings.iter().take(ArticleMatch::OFFERED_MAX).map(odds).sum();
+    let others = rivals.iter().map(|rival| shared.min(1.0 - certainty) * odds(rival) / total);
+    std::iter::once(certainty.max(shared / total)).chain(others).collect()
 }
 
-/// Returns a measure of the number of articles. With more of them, one matches by chance more often.
-fn size(question: &Reading) -> f32 {
-    (question.articles.clamp(ARTICLES.0, ARTICLES.1) as f32).ln()
-}
-
-/// Estimates from the keywords the log odds that any article answers the question.
-fn in_scope(question: &Reading, best: &Rating, ratings: &[Rating]) -> f32 {
-    let explained: f32 = ratings.iter().map(|rating| rating.evidence.regression).sum();
-    // The right article scores less if it has few phrases.
-    let sparseness = (best.evidence.phrases.max(1) as f32).sqrt().recip();
-    let wording = 4.8 * best.evidence.score() + 3.8 * explained + 3.1 * question.known;
-    let log_odds = -8.2 + wording + 6.1 * sparseness - 0.6 * size(question);
-    let is_on_subject =
-        best.evidence.shares_subject && best.evidence.coverage >= SHARED_COVERAGE_MIN;
-    if is_on_subject { log_odds.max(SHARED_SUBJECT_MIN) } else { log_odds }
-}
-
-/// Returns how much a lead in the score counts.
-fn sharpness(question: &Reading, best: &Rating) -> f32 {
-    // A few phrases without a body leave out much of what an article is about.
-    let described = if best.evidence.has_body {
-        9.0
-    } else {
-        5.2 + 0.55 * (best.evidence.phrases.max(1) as f32).ln()
+/// Returns the log odds that the best article is the answer, and not a near miss.
+fn certain(signals: &Signals) -> f32 {
+    let Signals { best, score, rivalry, sparseness, prose, unspaced, .. } = *signals;
+    let Some(lift) = signals.lift else {
+        let wording = 1.2 * best.coverage - 1.4 * best.omitted;
+        let scale = 2.2 * sparseness + 0.65 * prose + 0.4 * unspaced;
+        return -5.15 + 3.7 * score - 4.2 * rivalry + wording + scale;
     };
-    // Characters also match as parts of other words.
-    if question.is_unspaced { 0.7 * described } else { described }
+    let wording = 1.8 * best.coverage - 0.55 * best.omitted;
+    let scale = 2.0 * sparseness + 0.55 * prose;
+    -5.15 + 1.15 * score + 2.8 * lift - 5.5 * rivalry + wording + scale
 }
 
-/// Estimates the probability that the question resembles a phrase, but replaces a decisive word, as
-/// "change my name" does in "change my flight". A paraphrase that only adds or only omits words is
-/// not a near miss.
-fn near_miss(best: &Evidence) -> f32 {
-    (1.4 * best.nearest * (1.0 - best.coverage) * best.omitted).min(1.0)
+/// Returns the log odds that the question is on the subject of the leading articles.
+fn related(signals: &Signals) -> f32 {
+    let Signals { best, score, sparseness, prose, explained, known, size, .. } = *signals;
+    if let Some(lift) = signals.lift {
+        return 4.3 * score + 6.3 * lift + 1.7 * sparseness + 0.8 * prose - 1.4 * size;
+    }
+    // The question and the phrase each have a word that the other lacks.
+    let replaced = (1.0 - best.coverage) * best.omitted;
+    let wording = 6.3 * best.similarity + 3.1 * explained + 2.9 * known - 4.5 * replaced;
+    5.65 + wording + 3.1 * sparseness + 1.4 * prose - 2.75 * size
 }
 
 fn logistic(value: f32) -> f32 {

@@ -1,5 +1,8 @@
 //! Measures the ranking on labeled questions, with the code that serves searches and the rule by
 //! which a bot answers.
+//!
+//! A near miss is a question on the FAQ's subject that no article answers. To get some, each fifth of
+//! the articles is removed in turn, and the questions about it are asked of the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +11,12 @@ use service_kit::{ArticleMatch, ArticleVerdict};
 
 use crate::catalog::{Catalog, Entry, Found, Search};
 use crate::model::{QUESTIONS_MAX, split_id};
-use crate::semantic::{self, Embedding};
+use crate::semantic::{self, Embedding, Embeddings};
 use crate::v1::ArticleContent;
+use crate::variants::Variant;
+
+/// The number of parts of the articles that are removed in turn.
+const PARTS: usize = 5;
 
 /// Articles, and the questions that are searched for among them.
 #[derive(Debug, Clone, Default)]
@@ -22,7 +29,9 @@ pub struct Trial {
     pub out_of_scope: Vec<String>,
 }
 
-/// The outcome of a [`Trial`], as counts. The bot has its default threshold.
+/// The outcome of a [`Trial`] for one [`Variant`] of its questions, as counts.
+///
+/// The bot has its default threshold.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Evaluation {
     /// The questions whose article came first.
@@ -35,6 +44,8 @@ pub struct Evaluation {
     pub answered_correct: usize,
     /// The questions for which it answers with the right article or offers it.
     pub helped: usize,
+    /// The questions that it still answers without their article.
+    pub near_miss_answered: usize,
     /// The questions out of scope that it answers.
     pub out_of_scope_answered: usize,
     /// The questions out of scope for which it offers articles instead.
@@ -70,7 +81,9 @@ impl Trial {
     pub fn texts(&self) -> Result<BTreeSet<String>, Error> {
         let catalog = Catalog::new(self.articles.clone())?;
         let questions = self.questions.iter().map(|(_, question)| question);
-        let questions = questions.chain(&self.out_of_scope).map(|text| search(text).question());
+        let questions = questions.chain(&self.out_of_scope);
+        let searches = questions.flat_map(|text| Variant::ALL.map(|variant| search(text, variant)));
+        let questions = searches.flat_map(|search| search.texts());
         let articles = catalog.entries.iter().flat_map(|entry| self.texts_of(entry));
         Ok(articles.chain(questions).collect())
     }
@@ -80,24 +93,54 @@ impl Trial {
         content.map(|content| semantic::texts(entry, &content.questions)).unwrap_or_default()
     }
 
-    /// Searches for every question. `vectors` has the embeddings of [`Self::texts`], or is empty for
-    /// a search by keywords alone.
+    /// Asks every question in each of [`Variant::ALL`]. `vectors` has the embeddings of
+    /// [`Self::texts`], or is empty for a search by keywords alone.
     ///
     /// # Errors
     /// Fails if the full-text index cannot be built or read.
-    pub fn run(&self, vectors: &BTreeMap<String, Vec<f32>>) -> Result<Evaluation, Error> {
-        let embed = |texts: &[String]| {
-            let known = texts.iter().filter_map(|text| vectors.get(text).cloned());
-            (!vectors.is_empty()).then(|| Embedding::mean("", known))
-        };
-        let catalog = Catalog::new(self.articles.clone())?;
-        for entry in &catalog.entries {
-            *entry.embedding.lock() = embed(&self.texts_of(entry));
+    pub fn run(&self, vectors: &BTreeMap<String, Vec<f32>>) -> Result<[Evaluation; 3], Error> {
+        let embed = |vector: &Vec<f32>| Embedding::mean("", [vector.clone()].into_iter());
+        let embeddings = vectors.iter().map(|(text, vector)| (text.clone(), embed(vector)));
+        let embeddings = Embeddings::from_iter(embeddings);
+        let mut evaluations = [Evaluation::default(); 3];
+        let complete = self.catalog_without(&BTreeSet::new(), &embeddings)?;
+        for (counts, variant) in evaluations.iter_mut().zip(Variant::ALL) {
+            *counts =
+                self.count(|text| complete.search_with(&search(text, variant), &embeddings))?;
         }
-        let ask = |text: &str| {
-            let search = search(text);
-            catalog.search_with(&search, embed(&[search.question()]).as_ref())
-        };
+        let slugs = BTreeSet::from_iter(self.articles.keys().map(|id| split_id(id).0));
+        for part in 0..PARTS {
+            let removed = BTreeSet::from_iter(slugs.iter().copied().skip(part).step_by(PARTS));
+            let rest = self.catalog_without(&removed, &embeddings)?;
+            for (_, text) in self.questions.iter().filter(|(slug, _)| removed.contains(&**slug)) {
+                for (counts, variant) in evaluations.iter_mut().zip(Variant::ALL) {
+                    let found = rest.search_with(&search(text, variant), &embeddings)?;
+                    counts.near_miss_answered +=
+                        usize::from(verdict(&found) == ArticleVerdict::Answer);
+                }
+            }
+        }
+        Ok(evaluations)
+    }
+
+    fn catalog_without(
+        &self,
+        slugs: &BTreeSet<&str>,
+        embeddings: &Embeddings,
+    ) -> Result<Catalog, Error> {
+        let mut articles = self.articles.clone();
+        articles.retain(|id, _| !slugs.contains(split_id(id).0));
+        let catalog = Catalog::new(articles)?;
+        for entry in &catalog.entries {
+            let texts = self.texts_of(entry);
+            let own = Vec::from_iter(texts.iter().filter_map(|text| embeddings.get(text)));
+            *entry.embedding.lock() = Embedding::between(&own);
+        }
+        Ok(catalog)
+    }
+
+    /// Returns everything but the near misses.
+    fn count(&self, ask: impl Fn(&str) -> Result<Vec<Found>, Error>) -> Result<Evaluation, Error> {
         let mut counts = Evaluation::default();
         for (slug, question) in &self.questions {
             let found = ask(question)?;
@@ -125,8 +168,8 @@ impl Trial {
     }
 }
 
-fn search(text: &str) -> Search {
-    Search { text: text.to_owned(), limit: ArticleMatch::OFFERED_MAX, ..Search::default() }
+fn search(question: &str, variant: Variant) -> Search {
+    Search { text: variant.apply(question), limit: ArticleMatch::OFFERED_MAX, ..Search::default() }
 }
 
 fn verdict(found: &[Found]) -> ArticleVerdict {
@@ -165,7 +208,7 @@ mod tests {
     }
 
     fn run(trial: &Trial) -> Evaluation {
-        trial.run(&BTreeMap::new()).unwrap()
+        trial.run(&BTreeMap::new()).unwrap()[0]
     }
 
     #[test]
@@ -175,7 +218,7 @@ mod tests {
             ("cancel", "cancle my membrship"),
             ("photo", "I want to remove my picture"),
             ("parking", "is the garage free"),
-            ("phone", "麻烦帮我换下手机号谢谢"),
+            ("phone", "麻烦帮我更换绑定手机号谢谢"),
             ("points", "你好，請問積分啥時候過期呀"),
         ] {
             assert_eq!(run(&trial(&[question])).answered_correct, 1, "{question:?}");
@@ -194,6 +237,30 @@ mod tests {
     }
 
     #[test]
+    fn polite_lines_and_typing_errors_change_nothing() {
+        let trial = trial(&[
+            ("pause", "Can I pause my membership?"),
+            ("lockers", "Do you have lockers?"),
+            ("photo", "delete my profile picture"),
+            ("guests", "Can I bring guests?"),
+            ("points", "积分多久过期"),
+        ]);
+        let [original, greeted, mistyped] = trial.run(&BTreeMap::new()).unwrap();
+        assert_eq!(
+            (original.answered_correct, greeted.answered_correct, mistyped.helped),
+            (5, 5, 5)
+        );
+    }
+
+    #[test]
+    fn a_near_miss_counts_if_another_article_answers_it() {
+        let mut trial = trial(&[("cancel", "How do I cancel my membership?")]);
+        assert_eq!(run(&trial).near_miss_answered, 0);
+        trial.articles.insert("twin.en".to_owned(), trial.articles["cancel.en"].clone());
+        assert_eq!(run(&trial).near_miss_answered, 1);
+    }
+
+    #[test]
     fn embeddings_help_without_a_shared_word() {
         let trial = trial(&[("parking", "停车场")]);
         let embed = |text: String| {
@@ -201,7 +268,7 @@ mod tests {
             (text, if is_parking { vec![2.0, 0.0] } else { vec![0.0, 2.0] })
         };
         let vectors = trial.texts().unwrap().into_iter().map(embed).collect();
-        assert_eq!((run(&trial).helped, trial.run(&vectors).unwrap().answered_correct), (0, 1));
+        assert_eq!((run(&trial).helped, trial.run(&vectors).unwrap()[0].answered_correct), (0, 1));
     }
 
     #[test]

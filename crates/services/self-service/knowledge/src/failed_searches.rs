@@ -21,7 +21,7 @@ use requests::normalize;
 use serde_json::{Value, json};
 use service_kit::{
     ArticleMatch, ArticleVerdict, DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData,
-    Scan, ServiceContext, Transaction, principal,
+    Redaction, Scan, ServiceContext, Transaction, principal,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -146,6 +146,15 @@ impl PersonalData for Service {
             let mut writes = Transaction::default();
             writes.delete::<FailedSearch>(&failed.id());
             store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for (cell, failed) in store.scan_cells::<FailedSearch>(owned_by(subject)).await? {
+            let redact = |failed: &mut FailedSearch| redaction.mask_excerpt(&mut failed.query);
+            store.amend(cell, &failed.id(), redact).await?;
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 //! Articles are records in the control group. `edit` changes them by the rules in `model`, and
 //! `read`, `search` and `help` use the local replica, so they need no quorum. `markdown` turns a body
 //! into a sanitized tree, from which every other form is rendered. [`Catalog`] is a node's index of
-//! the published articles, `wording` and `spelling` prepare a question, `ranking` orders the
-//! candidates, `confidence` rates them, and `semantic` adds embeddings.
+//! the published articles, `question`, `wording` and `spelling` prepare a question, `ranking`
+//! orders the candidates, `confidence` rates them, and `semantic` adds embeddings.
 //! [`Document`] is the file format of import and export, and a [`Trial`] measures the ranking.
 
 mod budget;
@@ -21,6 +21,7 @@ mod language;
 mod markdown;
 mod model;
 mod portable;
+mod question;
 mod quotas;
 mod ranking;
 mod read;
@@ -29,6 +30,7 @@ mod semantic;
 #[cfg(test)]
 mod service_test;
 mod spelling;
+mod variants;
 mod vocabulary;
 mod votes;
 mod wording;
@@ -43,6 +45,7 @@ pub use document::Document;
 pub use evaluation::{Evaluation, Trial};
 pub use images::IMAGE_BYTES_MAX;
 pub use markdown::{IMAGE_PATH, image_sources};
+pub use variants::Variant;
 
 service_kit::include_messages!("antiphon.knowledge", stored);
 

@@ -156,8 +156,6 @@ pub(crate) struct Evidence {
     /// The number of the article's phrases.
     pub(crate) phrases: usize,
     pub(crate) has_body: bool,
-    /// True if the question names a subject of customer service that the article contains.
-    pub(crate) shares_subject: bool,
 }
 
 impl Evidence {
@@ -282,12 +280,7 @@ impl Weights {
             let size = if is_unspaced { UNSPACED_SIZE } else { significance(&word.term) };
             let total = self.articles as f32 + 2.0;
             let rarity = (total / frequency.max(1) as f32).ln() / total.ln();
-            keywords.push(Keyword {
-                hashes,
-                weight: size * rarity,
-                is_known: frequency > 0,
-                is_subject: VOCABULARY.is_subject(&word.term),
-            });
+            keywords.push(Keyword { hashes, weight: size * rarity, is_known: frequency > 0 });
         }
         keywords
     }
@@ -360,8 +353,6 @@ impl Weights {
                 found.matched = weight_of(&question.subject, |word| word.is_in(terms));
                 found.coverage = found.matched / total_weight(&question.subject);
                 (found.phrases, found.has_body) = (phrases.len(), *has_body);
-                found.shares_subject =
-                    question.subject.iter().any(|word| word.is_subject && word.is_in(terms));
                 found.omitted = self.omitted(nearest, table);
             }
         });
@@ -414,8 +405,6 @@ struct Keyword {
     weight: f32,
     /// True if any article has it.
     is_known: bool,
-    /// True if it names a subject of customer service.
-    is_subject: bool,
 }
 
 impl Keyword {

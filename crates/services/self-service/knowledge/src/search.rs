@@ -168,9 +168,9 @@ impl Service {
             return Ok((Vec::new(), false));
         }
         let indexed = self.indexed().await?;
-        let embedding = (self.embed_question(&indexed, scope, search.question())).await;
-        let is_semantic = embedding.is_some();
-        let job = move || indexed.catalog.search_with(&search, embedding.as_ref());
+        let embeddings = self.embed_question(&indexed, scope, &search).await.unwrap_or_default();
+        let is_semantic = !embeddings.is_empty();
+        let job = move || indexed.catalog.search_with(&search, &embeddings);
         let job = turn.hold(job);
         let mut found = self.context.env.compute.run(job).await.map_err(failed)?;
         let records = self.context.store.local_control();
@@ -187,6 +187,7 @@ impl Service {
     ) -> Result<Vec<Arc<Entry>>, Refusal> {
         let search = Search {
             text: request.query.clone(),
+            previous: String::new(),
             language: request.language.clone(),
             is_staff: false,
             limit: RESULTS.size(request.limit),
@@ -272,6 +273,7 @@ impl Service {
         }
         let search = Search {
             text: request.query.clone(),
+            previous: String::new(),
             language: request.language.clone(),
             is_staff: true,
             limit: RESULTS.size(request.limit),
@@ -321,6 +323,7 @@ impl Knowledge for Service {
     async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
         let search = Search {
             text: query.text.clone(),
+            previous: query.previous.clone(),
             language: query.language.clone(),
             is_staff: false,
             limit: query.limit.min(RESULTS.max),

@@ -4,6 +4,7 @@
 //! memory. Until it has all of them, and whenever the endpoint fails, search uses keywords alone. An
 //! article that the endpoint rejects is found only by its keywords.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use requests::errors::internal;
 use service_kit::{Models, RetryPolicy, Snapshot};
 use tokio::time::{sleep, timeout};
 
-use crate::catalog::Entry;
+use crate::catalog::{Entry, Search};
 use crate::ranking::dot;
 use crate::search::{Indexed, Scope};
 use crate::{Service, read};
@@ -23,6 +24,8 @@ pub(crate) const LIFT_MIN: f32 = 0.2;
 const TEXTS_PER_ARTICLE: usize = 16;
 /// The endpoint accepts 64 texts in one call.
 const ARTICLES_PER_CALL: usize = 4;
+/// Small models read at most 512 tokens, and a Chinese character is one.
+const INPUT_CHARS_MAX: usize = 500;
 const QUESTION_WAIT: Duration = Duration::from_millis(600);
 const ARTICLES_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a failure, before a search can start another attempt.
@@ -43,6 +46,20 @@ impl Embedding {
         let length = dot(&sum, &sum).sqrt().max(f32::EPSILON);
         Self { model: model.into(), vector: sum.iter().map(|value| value / length).collect() }
     }
+
+    /// Returns the mean direction of the embeddings of one model, or `None` without any.
+    pub(crate) fn between(embeddings: &[&Self]) -> Option<Self> {
+        let vectors = embeddings.iter().map(|embedding| embedding.vector.to_vec());
+        Some(Self::mean(&embeddings.first()?.model, vectors))
+    }
+}
+
+/// The embeddings of the parts of a question, by their [`input`]. Empty for a search by keywords.
+pub(crate) type Embeddings = BTreeMap<String, Embedding>;
+
+/// Returns what the endpoint receives of a part of a question.
+pub(crate) fn input(text: &str) -> String {
+    text.chars().take(INPUT_CHARS_MAX).collect()
 }
 
 /// Returns the texts whose mean is an article's embedding.
@@ -76,13 +93,13 @@ pub(crate) fn lifts(
 }
 
 impl Service {
-    /// Returns a question's embedding, if semantic search is ready and may receive the question.
+    /// Embeds the parts of a question, if semantic search is ready and may receive them.
     pub(crate) async fn embed_question(
         &self,
         indexed: &Arc<Indexed>,
         scope: Scope<'_>,
-        question: String,
-    ) -> Option<Embedding> {
+        search: &Search,
+    ) -> Option<Embeddings> {
         let account = match scope {
             Scope::Unknown => return None,
             Scope::Unrestricted => None,
@@ -100,10 +117,13 @@ impl Service {
         if indexed.catalog.entries.is_empty() || models.embedding_model(account)? != model {
             return None;
         }
-        let texts = [question];
+        let texts = Vec::from_iter(search.texts());
         let embedded = timeout(QUESTION_WAIT * 2, models.embed(account, &texts, QUESTION_WAIT));
-        let mut embedded = embedded.await.ok()?.ok()?;
-        Some(Embedding { model: embedded.model.into(), vector: embedded.vectors.pop()?.into() })
+        let embedded = embedded.await.ok()?.ok()?;
+        let model: Arc<str> = embedded.model.into();
+        let vectors = embedded.vectors.into_iter();
+        let embeddings = vectors.map(|it| Embedding { model: model.clone(), vector: it.into() });
+        Some(texts.into_iter().zip(embeddings).collect())
     }
 
     fn start_embedding(&self, indexed: Arc<Indexed>, model: String) {

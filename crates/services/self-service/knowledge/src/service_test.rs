@@ -155,6 +155,7 @@ impl Fixture {
             customer: "ann".into(),
             language: language.into(),
             text: text.into(),
+            previous: String::new(),
             limit: 5,
             record_miss: true,
         };

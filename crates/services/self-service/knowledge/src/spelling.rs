@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 use fulltext::{Word, words};
 
 use crate::vocabulary::VOCABULARY;
-use crate::wording::{is_frame, is_separator, is_stop_word, replace_words};
+use crate::wording::{common_words, is_frame, is_separator, is_stop_word, replace_words};
 
 /// Shorter words are one keystroke away from too many others.
-const LETTERS_MIN: usize = 5;
+const LETTERS_MIN: usize = 3;
+/// In a shorter word, only those slips are corrected that seldom give another word.
+const LONG_LETTERS: usize = 5;
+const KEYBOARD_ROWS: [&str; 3] = ["qwertyuiop", "asdfghjkl", "zxcvbnm"];
 /// The number of a question's unknown words that are looked up, each in the whole dictionary.
 const LOOKUPS_MAX: usize = 16;
 
@@ -38,8 +41,8 @@ pub(crate) struct Dictionary(Vec<Target>);
 impl Dictionary {
     /// Takes each article's distinct [`spellings`].
     pub(crate) fn new<'a>(used: impl Iterator<Item = &'a str>) -> Self {
-        let mut counts =
-            BTreeMap::from_iter(spellings(&VOCABULARY.spellings).map(|synonym| (synonym, 0)));
+        let built_in = spellings(&VOCABULARY.spellings).chain(common_words());
+        let mut counts = BTreeMap::from_iter(built_in.map(|spelling| (spelling, 0)));
         for spelling in used {
             *counts.entry(spelling).or_default() += 1;
         }
@@ -66,7 +69,7 @@ impl Dictionary {
 
     /// Compares the stems too, because an article may have another form of the word.
     fn nearest(&self, typed: &str, stem: &str) -> Option<&str> {
-        let has_long_stem = stem.chars().count() >= LETTERS_MIN;
+        let has_long_stem = stem.chars().count() >= LONG_LETTERS;
         let is_near = |target: &&Target| {
             is_typo(typed, &target.spelling) || (has_long_stem && is_typo(stem, &target.stem))
         };
@@ -75,27 +78,50 @@ impl Dictionary {
     }
 }
 
+/// Returns the keys to the left and to the right of a letter on an English keyboard.
+pub(crate) fn neighboring_keys(letter: char) -> impl Iterator<Item = char> {
+    let pairs = KEYBOARD_ROWS.into_iter().flat_map(|row| row.chars().zip(row.chars().skip(1)));
+    let both_ways = pairs.flat_map(|(left, right)| [(left, right), (right, left)]);
+    both_ways.filter(move |(key, _)| *key == letter).map(|(_, neighbor)| neighbor)
+}
+
 /// Returns true if one letter was added, left out, replaced or swapped with the next one.
 ///
-/// A short word with a replaced letter, or any word with another first letter, is more often a
-/// different word than a mistake.
+/// A short word with another vowel or a distant key, or any word with another first letter, is more
+/// often a different word than a mistake.
 fn is_typo(typed: &str, meant: &str) -> bool {
     let (mut typed, mut meant) = (typed.chars(), meant.chars());
     let mut shared = 0;
+    let mut last_shared = None;
     while typed.clone().next().is_some_and(|letter| meant.as_str().starts_with(letter)) {
         typed.next();
-        meant.next();
+        last_shared = meant.next();
         shared += 1;
     }
     let (typed_rest, meant_rest) = (typed.as_str(), meant.as_str());
     let (typed_first, meant_first) = (typed.next(), meant.next());
-    let is_added_or_left_out = typed.as_str() == meant_rest || meant.as_str() == typed_rest;
-    let is_replaced =
-        typed.as_str() == meant.as_str() && shared + typed_rest.chars().count() > LETTERS_MIN;
+    let is_added = typed.as_str() == meant_rest;
+    let is_left_out = meant.as_str() == typed_rest;
+    let is_replaced = typed.as_str() == meant.as_str() && !is_added && !is_left_out;
     let is_swapped = typed.next() == meant_first
         && meant.next() == typed_first
         && typed.as_str() == meant.as_str();
-    is_swapped || (shared > 0 && (is_added_or_left_out || is_replaced))
+    if is_swapped || shared == 0 {
+        return is_swapped;
+    }
+    let letters = || shared + meant_rest.chars().count();
+    if is_replaced {
+        let is_slip = |(typed, meant): (char, char)| {
+            let are_vowels = [typed, meant].iter().all(|letter| "aeiou".contains(*letter));
+            !are_vowels && neighboring_keys(meant).any(|key| key == typed)
+        };
+        let is_slip = letters() > LETTERS_MIN && typed_first.zip(meant_first).is_some_and(is_slip);
+        return letters() > LONG_LETTERS || is_slip;
+    }
+    let is_doubled = is_added && typed_first == last_shared;
+    (is_added || is_left_out)
+        && letters() > LETTERS_MIN
+        && (is_doubled || letters() >= LONG_LETTERS)
 }
 
 #[cfg(test)]
@@ -108,7 +134,8 @@ mod tests {
         let correct = |text| dictionary.correct(text, |word| word.term == "chanc");
         assert_eq!(correct("chnage my delivary adress?"), "change my delivery addresses?");
         assert_eq!(correct("hcange stockk, gröe"), "change stock, größe");
-        for unchanged in ["chance", "stick", "dlivry", "stock1", "改地址", ""] {
+        assert_eq!(correct("waht stovk, teh biggeer one"), "what stock, the bigger one");
+        for unchanged in ["chance", "stick", "whale", "dlivry", "stock1", "改地址", ""] {
             assert_eq!(correct(unchanged), unchanged);
         }
     }

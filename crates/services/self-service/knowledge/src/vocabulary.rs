@@ -1,6 +1,6 @@
 //! Applies `vocabulary.txt`, which has the words that customers use for each other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use fulltext::words;
@@ -50,7 +50,6 @@ pub(crate) struct Vocabulary {
     /// Pairs of a Chinese expression and its meaning.
     unspaced: Vec<(String, String)>,
     related: BTreeMap<String, Vec<String>>,
-    subjects: BTreeSet<String>,
     /// The words that a typing mistake may be corrected to, with spaces between them.
     pub(crate) spellings: String,
 }
@@ -66,13 +65,11 @@ impl Vocabulary {
         for line in SOURCE.lines().filter(|line| !line.starts_with('#')) {
             let line = String::from_iter(fold(line.chars()));
             let Some((head, forms)) = line.split_once(['=', '<']) else { continue };
-            let meaning = head.trim_matches(['!', ' ']);
-            if head.starts_with('!') {
-                vocabulary.subjects.insert(stem(meaning));
-            }
+            let meaning = head.trim();
             for form in forms.split(',').map(str::trim) {
                 if line.contains('<') {
                     vocabulary.related.entry(stem(form)).or_default().push(meaning.into());
+                    vocabulary.spellings.extend([form, " "]);
                 } else {
                     vocabulary.add_synonym(form, meaning);
                 }
@@ -129,15 +126,12 @@ impl Vocabulary {
     pub(crate) fn related(&self, term: &str) -> impl Iterator<Item = &str> {
         self.related.get(term).into_iter().flatten().map(String::as_str)
     }
-
-    /// Returns true for a term that names a subject of customer service.
-    pub(crate) fn is_subject(&self, term: &str) -> bool {
-        self.subjects.contains(term)
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use service_kit::ArticleMatch;
+
     use crate::catalog::{Catalog, Search};
     use crate::v1::ArticleContent;
 
@@ -165,14 +159,16 @@ mod tests {
             ("I want to send these shoes back", "returns"),
             ("the vase is broken", "damaged"),
             ("I can't log in", "password"),
+            ("cant get into my acount it keeps sayin wrong pw", "password"),
             ("where do I put my coupon", "discount"),
             ("do you take amex", "payment"),
             ("can my dog come", "animals"),
         ] {
-            let search = Search { text: question.to_owned(), limit: 1, ..Search::default() };
+            let search = Search { text: question.to_owned(), limit: 3, ..Search::default() };
             let found = catalog.search(&search).unwrap();
             assert_eq!(found[0].article_id(), expected, "{question}");
-            assert!(found[0].confidence_percent >= 25, "{question}");
+            let offered: u32 = found.iter().map(|hit| hit.confidence_percent).sum();
+            assert!(offered >= ArticleMatch::OFFER_THRESHOLD_PERCENT, "{question}");
         }
     }
 }

@@ -157,3 +157,29 @@ pub trait History: Send + Sync {
         wall_ms: Range<u64>,
     ) -> Result<HistoryRows<StatusPeriod>, Refusal>;
 }
+
+/// A rating in the sample history.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SampleRating {
+    /// The channel account.
+    pub account: String,
+    /// The queue.
+    pub queue: String,
+    /// The site that received the request.
+    pub site: String,
+    /// The agent's ID.
+    pub agent: String,
+    /// When the rated segment started.
+    pub started_wall_ms: u64,
+    /// When it ended.
+    pub ended_wall_ms: u64,
+    /// The overall score, from 1 to 5.
+    pub score: u32,
+}
+
+/// Stores the surveys that the ratings of the sample history come from.
+#[async_trait::async_trait]
+pub trait SampleSurveys: Send + Sync {
+    /// Replaces a cell's sample surveys with one for each rating.
+    async fn replace(&self, cell: u32, ratings: Vec<SampleRating>) -> Result<(), Refusal>;
+}

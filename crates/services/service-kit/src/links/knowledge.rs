@@ -13,6 +13,8 @@ pub struct ArticleQuery {
     pub language: String,
     /// The question.
     pub text: String,
+    /// The customer's question before it, which a follow-up is read with. May be empty.
+    pub previous: String,
     /// The maximum number of matches.
     pub limit: usize,
     /// True if the question is to be listed among the failed searches when no match is confident.

@@ -1,5 +1,7 @@
 //! How services make their records searchable, and search them.
 
+use std::ops::Range;
+
 use proto_api::v1::Refusal;
 use records::Record;
 
@@ -14,6 +16,8 @@ pub struct SearchDocument {
     pub text: String,
     /// Exact terms for [`SearchQuery::filters`], such as `status:open`.
     pub filters: Vec<String>,
+    /// The place in the order of [`SearchQuery::positions`]. It should be unique and never change.
+    pub position: u64,
 }
 
 /// Declares a record kind whose records in each cell form one index.
@@ -43,6 +47,9 @@ pub struct SearchQuery {
     pub filters: Vec<Vec<String>>,
     /// The maximum number of hits, at most 1,000.
     pub limit: usize,
+    /// Lists the documents in this range by descending position, instead of ranking them. An empty
+    /// `text` then matches every document.
+    pub positions: Option<Range<u64>>,
 }
 
 /// One result of a search.
@@ -52,15 +59,26 @@ pub struct SearchHit {
     pub id: String,
     /// The BM25 score.
     pub score: f32,
+    /// The document's position, if the query has a range of them.
+    pub position: u64,
+}
+
+/// The results of a search.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SearchHits {
+    /// Hits with distinct IDs, in the query's order.
+    pub hits: Vec<SearchHit>,
+    /// The number of all matches, if the query has a range of positions.
+    pub total: u64,
 }
 
 /// Searches the full-text indexes.
 #[async_trait::async_trait]
 pub trait Search: Send + Sync {
-    /// Returns hits with distinct IDs, best first. An index lags its records by a moment, so the
-    /// caller must read each hit's record and check who may see it.
+    /// Searches one index. It lags its records by a moment, so the caller must read each hit's
+    /// record and check who may see it.
     ///
     /// # Errors
     /// Returns a refusal with a retry hint if no node has the index ready.
-    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal>;
+    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<SearchHits, Refusal>;
 }

@@ -69,12 +69,16 @@ impl Outlook {
 
     /// Returns a history in which yesterday had today's rate around the clock. It is all that is
     /// known on a queue's first day.
+    ///
+    /// A new mailbox delivers its backlog at once, which is no rate. Today's deferred work therefore
+    /// counts as that of a whole day.
     fn first_day(&self) -> Series {
         let (today, now) = self.now();
         let mut day = DayHistory::default();
         if let Some(so_far) = self.series.get(&today) {
             let first = so_far.contacts.iter().position(|contacts| *contacts > 0.0);
-            let slots = now.saturating_sub(first.unwrap_or(0)) + 1;
+            let elapsed = now.saturating_sub(first.unwrap_or(0)) + 1;
+            let slots = if self.is_deferred { SLOTS } else { elapsed };
             day.contacts.fill(total(&so_far.contacts) / slots as f64);
         }
         Series::from([(today - 1, day)])

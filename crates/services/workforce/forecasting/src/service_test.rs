@@ -235,6 +235,19 @@ async fn the_first_hour_gives_a_rough_forecast() {
 }
 
 #[tokio::test]
+async fn the_backlog_of_a_new_mailbox_is_not_taken_for_a_rate() {
+    let fixture = Fixture::with_routing(MAIL_ROUTING);
+    fixture.history.demand.lock().rows.push(QueueDemand {
+        queue: QUEUE.to_owned(),
+        start_wall_ms: NOW_MS - SLOT_MS,
+        deferred: 48,
+        ..QueueDemand::default()
+    });
+    let day = fixture.day("2027-03-30").await.intervals;
+    assert_eq!(day.iter().map(|interval| interval.deferred_contacts).sum::<f64>().round(), 48.0);
+}
+
+#[tokio::test]
 async fn a_rough_forecast_needs_no_agents_while_the_queue_is_closed() {
     let routing = MAIL_ROUTING.replace(r#"within = "8h""#, r#"within = "20s""#);
     let fixture = Fixture::with_routing(&routing);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
+use service_kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, Transaction};
 
 use crate::Reviews;
 use crate::model::locate;
@@ -52,6 +52,27 @@ impl PersonalData for Reviews {
                 }
                 store.commit(cell, writes).await?;
             }
+        }
+        Ok(())
+    }
+
+    async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let redact = |stored: &mut StoredReview| {
+            let Some(review) = &mut stored.review else {
+                return;
+            };
+            redaction.mask(&mut review.appeal);
+            for evaluation in &mut review.evaluations {
+                redaction.mask(&mut evaluation.summary);
+                evaluation
+                    .comments
+                    .iter_mut()
+                    .for_each(|comment| redaction.mask(&mut comment.text));
+            }
+        };
+        for (cell, stored) in store.scan_cells::<StoredReview>(of_customer(subject)).await? {
+            store.amend(cell, &stored.id(), redact).await?;
         }
         Ok(())
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use records::Query;
 use service_kit::{
-    DataSubject, Event, FeedEvent, PersonalData, TOPIC_FACT, Transaction, Worker as _, contended,
-    event_fact, retry_on_conflict,
+    DataSubject, Event, FeedEvent, PersonalData, Redaction, TOPIC_FACT, Transaction, Worker as _,
+    contended, event_fact, retry_on_conflict,
 };
 use tokio::time::{Instant, sleep};
 
@@ -150,6 +150,11 @@ impl PersonalData for Reporting {
         for (cell, ids) in &by_cell {
             self.erase_topics(*cell, ids).await?;
         }
+        Ok(())
+    }
+
+    /// The history has no message text.
+    async fn redact(&self, _: &DataSubject, _: &Redaction) -> Result<(), Refusal> {
         Ok(())
     }
 }

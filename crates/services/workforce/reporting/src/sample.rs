@@ -13,13 +13,14 @@ use proto_internal::raft::v1::ForwardCall;
 use records::{Query, limits};
 use requests::errors::{no_routing_config, refusal};
 use requests::validate;
-use service_kit::{DAY_MS, Entity, MINUTE_MS, Order, Scan, Transaction};
+use service_kit::{DAY_MS, Entity, MINUTE_MS, Order, SampleRating, Scan, Transaction};
 use types::routing_config::RoutingConfig;
 
-use crate::facts::{SAMPLE_PREFIX, Series, pack_all};
+use crate::facts::{Entry, SAMPLE_PREFIX, Series, pack_all};
 use crate::sample_company::{Activity, Company, Member};
 use crate::sample_traffic::{steps, traffic};
 use crate::stored::{FactBlock, Presence, StatusDay};
+use crate::v1::ReportGrouping;
 use crate::{Reporting, v1};
 
 const DEFAULT_DAYS: u32 = 35;
@@ -53,7 +54,19 @@ async fn clear(service: &Reporting, request_id: &str) -> Result<u32, Refusal> {
     let cell = (service.context.cluster.first_cell()).ok_or_else(no_routing_config)?;
     delete::<FactBlock>(service, cell).await?;
     delete::<StatusDay>(service, cell).await?;
+    replace_surveys(service, cell, Vec::new()).await?;
     Ok(cell)
+}
+
+async fn replace_surveys(
+    service: &Reporting,
+    cell: u32,
+    ratings: Vec<SampleRating>,
+) -> Result<(), Refusal> {
+    match service.context.links.sample_surveys.get()? {
+        Some(surveys) => surveys.replace(cell, ratings).await,
+        None => Ok(()),
+    }
 }
 
 /// Creates the history in a task that outlives the call, because a slow machine needs longer than a
@@ -93,11 +106,12 @@ async fn create(
         let config = config.clone();
         let period = period.clone();
         let generating = context.env.compute.run(move || generate(&config, &period));
-        let (batches, conversations) = generating.await?;
+        let History { batches, ratings, conversations } = generating.await?;
         clear(service, &request.request_id).await?;
         for writes in batches {
             context.store.commit(cell, writes).await?;
         }
+        replace_surveys(service, cell, ratings).await?;
         let response = v1::CreateSampleHistoryResponse { conversations };
         Ok((Transaction::default(), response))
     };
@@ -150,11 +164,31 @@ fn put(batches: &mut Vec<(Transaction, usize)>, entity: &impl Entity) {
     }
 }
 
-/// Returns the transactions that store the history of a period, and its number of conversations.
-fn generate(
-    config: &RoutingConfig,
-    period: &Range<u64>,
-) -> Result<(Vec<Transaction>, u32), Refusal> {
+/// The history of a period, ready to be stored.
+struct History {
+    batches: Vec<Transaction>,
+    ratings: Vec<SampleRating>,
+    conversations: u32,
+}
+
+fn rating_of(config: &RoutingConfig, segment: &Entry<'_>) -> SampleRating {
+    let region = segment.names.get(ReportGrouping::Region);
+    let channel = segment.names.get(ReportGrouping::Channel);
+    let account = config.channel_accounts.iter().find(|(_, account)| {
+        account.site.as_str() == region && account.channel.as_str() == channel
+    });
+    SampleRating {
+        account: account.map(|(id, _)| id.to_string()).unwrap_or_default(),
+        queue: segment.names.get(ReportGrouping::Queue).to_owned(),
+        site: region.to_owned(),
+        agent: segment.names.get(ReportGrouping::Agent).to_owned(),
+        started_wall_ms: segment.fact.opened_wall_ms,
+        ended_wall_ms: segment.fact.ended_wall_ms,
+        score: segment.fact.score,
+    }
+}
+
+fn generate(config: &RoutingConfig, period: &Range<u64>) -> Result<History, Refusal> {
     let company = Company::new(config)?;
     let mut batches = Vec::new();
     for (number, member) in (0..).zip(&company.members) {
@@ -168,6 +202,10 @@ fn generate(
     for block in segments.iter().chain(&tickets).chain(&waits) {
         put(&mut batches, block);
     }
-    let batches = batches.into_iter().map(|batch| batch.0).collect();
-    Ok((batches, traffic.conversations))
+    let rated = traffic.segments.iter().filter(|segment| segment.fact.score != 0);
+    Ok(History {
+        batches: batches.into_iter().map(|batch| batch.0).collect(),
+        ratings: rated.map(|segment| rating_of(config, segment)).collect(),
+        conversations: traffic.conversations,
+    })
 }

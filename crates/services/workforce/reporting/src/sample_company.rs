@@ -23,7 +23,7 @@ pub const HANDLE_MS: u64 = 8 * MINUTE_MS;
 /// The mean wrap-up time.
 pub const WRAP_UP_MS: u64 = 30_000;
 /// The share of the customers who answer the survey, in percent.
-pub const SURVEY_PERCENT: u64 = 30;
+pub const SURVEY_PERCENT: u64 = 10;
 /// The name and the local start of each shift, in minutes after midnight.
 pub const SHIFTS: [(&str, u32); 2] = [("early", 8 * 60), ("late", 11 * 60 + 30)];
 /// The length of a shift, including its breaks.

@@ -132,6 +132,7 @@ fn site_that_is_down_is_critical_and_comes_first() {
     let site = |name: &str, state: SiteState| SiteView {
         site: name.into(),
         state: state.into(),
+        agents: 1,
         ..SiteView::default()
     };
     let sites = vec![site("iad", SiteState::Up), site("sha", SiteState::Down)];

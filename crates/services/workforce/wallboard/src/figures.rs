@@ -123,7 +123,14 @@ pub(crate) fn board(
     for view in &stats.sites {
         let site = sites.entry(view.site.as_str()).or_default();
         site.waiting = view.waiting;
+        // A chat that outlasts its agent's session would show the empty site as fully occupied.
+        if view.agents == 0 {
+            site.occupancy_basis_points = None;
+        }
         site.longest_wait_ms = view.kpis.as_ref().map_or(0, |kpis| kpis.longest_wait_ms);
+    }
+    if stats.sites.iter().all(|view| view.agents == 0) {
+        total.occupancy_basis_points = None;
     }
     let mut queues = by_name(&measured.queues);
     for view in &stats.queues {

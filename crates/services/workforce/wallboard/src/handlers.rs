@@ -9,9 +9,7 @@ use proto_api::v1::{RealtimeStats, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::staff_scope::StaffScope;
-use service_kit::{HOUR_MS, ServiceContext, principal};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use service_kit::{HOUR_MS, ServiceContext, SharedRead, principal};
 use types::routing_config::Distribution;
 
 use crate::alerts::{DRIFT_WINDOW_MS, alerts, is_needless};
@@ -29,29 +27,10 @@ const STATS_LIFETIME: Duration = Duration::from_secs(1);
 /// How long callers share the measures.
 const MEASURES_LIFETIME: Duration = Duration::from_secs(3);
 
-/// The latest result of a read, and when it was completed. Sharing it makes the load on the cluster
-/// independent of the number of viewers.
-struct Shared<T>(Mutex<Option<(Instant, T)>>);
-
-impl<T: Clone> Shared<T> {
-    /// Returns the latest result if it is younger than `lifetime`, and otherwise awaits `read`.
-    async fn get(&self, lifetime: Duration, read: impl Future<Output = T>) -> T {
-        let mut latest = self.0.lock().await;
-        if let Some((read_at, result)) = &*latest
-            && read_at.elapsed() < lifetime
-        {
-            return result.clone();
-        }
-        let result = read.await;
-        *latest = Some((Instant::now(), result.clone()));
-        result
-    }
-}
-
 pub(crate) struct Service {
     context: ServiceContext,
-    stats: Shared<Result<Arc<RealtimeStats>, Refusal>>,
-    measured: Shared<Arc<Measured>>,
+    stats: SharedRead<Result<Arc<RealtimeStats>, Refusal>>,
+    measured: SharedRead<Arc<Measured>>,
 }
 
 service_kit::declare_handlers!(|service: &Service, request, call| {
@@ -67,7 +46,7 @@ fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
 
 impl Service {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context, stats: Shared(Mutex::default()), measured: Shared(Mutex::default()) }
+        Self { context, stats: SharedRead::default(), measured: SharedRead::default() }
     }
 
     async fn wallboard(&self, call: &ForwardCall) -> Result<GetWallboardResponse, Refusal> {

@@ -70,7 +70,8 @@ impl Fixture {
     /// Makes `waiting` conversations wait in each of two queues, sites and cells.
     fn set_waiting(&self, waiting: u32) {
         let queue = |name: &str| QueueView { queue: name.into(), waiting, ..QueueView::default() };
-        let site = |name: &str| SiteView { site: name.into(), waiting, ..SiteView::default() };
+        let site =
+            |name: &str| SiteView { site: name.into(), waiting, agents: 1, ..SiteView::default() };
         let cell = CellStats { waiting, ..CellStats::default() };
         *self.stats.lock() = RealtimeStats {
             queues: vec![queue("billing"), queue("travel")],
@@ -174,6 +175,18 @@ async fn figures_are_the_measures_of_the_history_and_not_the_engines_counters() 
     assert_eq!(board.from_wall_ms..board.to_wall_ms, period);
     let asked = fixture.history.asked.lock();
     assert_eq!(asked.iter().filter(|query| query.wall_ms == period).count(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn site_without_agents_has_no_occupancy_and_no_alert_about_it() {
+    let fixture = Fixture::start();
+    fixture.stats.lock().sites[0].agents = 0;
+    let full = |site: &str| (vec![Site], row(&[site], &[("occupancy", 1.0)]));
+    *fixture.history.rows.lock() = vec![full("fra"), full("iad")];
+    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    let shown = board.sites.iter().map(|site| site.figures.unwrap().occupancy_basis_points);
+    assert_eq!(Vec::from_iter(shown), [None, Some(10_000)]);
+    assert_eq!(Vec::from_iter(board.alerts.iter().map(|alert| alert.site.as_str())), ["iad"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -273,7 +273,8 @@ fn archived_and_erased() -> (TestAcd, Purge) {
     assert!(acd.cell.conversation(id).is_none(), "the conversation does not linger");
     let upto = acd.state().meta().archive.upto;
     let ranges = vec![RewrittenRange { upto, count: 0, digest: Default::default() }];
-    let rewrite = ArchiveRewrite { number: 1, ranges, erased: [id.index].into() };
+    let rewrite =
+        ArchiveRewrite { number: 1, ranges, erased: [id.index].into(), redacted: [].into() };
     (acd, Purge { rewrite: Some(rewrite), ..Purge::default() })
 }
 

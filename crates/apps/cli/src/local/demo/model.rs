@@ -9,8 +9,8 @@
 use anyhow::anyhow;
 use reporting::sample_company::{Company, Flow, Member};
 
-use super::VISITOR_ACCOUNT;
 use super::routing::routing_config;
+use super::{MAIL_ACCOUNT, US_MAIL_ACCOUNT, VISITOR_ACCOUNT};
 
 /// The chance of an arrival per second and missing customer, in percent.
 const PERCENT_PER_MISSING_CUSTOMER: u64 = 20;
@@ -24,6 +24,8 @@ pub struct Place {
     pub time_zone: &'static str,
     /// The web chat account whose requests the sample users can see and answer.
     pub concierge_account: &'static str,
+    /// The simulated mailbox.
+    pub mailbox: &'static str,
 }
 
 pub const CHINA: Place = Place {
@@ -32,6 +34,7 @@ pub const CHINA: Place = Place {
     country: "CN",
     time_zone: "Asia/Shanghai",
     concierge_account: "demo-cn",
+    mailbox: "demo-mail-cn",
 };
 pub const GERMANY: Place = Place {
     site: "fra",
@@ -39,6 +42,7 @@ pub const GERMANY: Place = Place {
     country: "DE",
     time_zone: "Europe/Berlin",
     concierge_account: VISITOR_ACCOUNT,
+    mailbox: MAIL_ACCOUNT,
 };
 pub const UNITED_STATES: Place = Place {
     site: "iad",
@@ -46,6 +50,7 @@ pub const UNITED_STATES: Place = Place {
     country: "US",
     time_zone: "America/New_York",
     concierge_account: "demo-us",
+    mailbox: US_MAIL_ACCOUNT,
 };
 pub const PLACES: [Place; 3] = [CHINA, GERMANY, UNITED_STATES];
 

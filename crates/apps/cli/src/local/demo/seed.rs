@@ -39,7 +39,7 @@ const WIDGET_TEXTS: [(&str, &str, &str); 4] = [
 const CANNED_REPLIES: [(&str, &str); 8] = [
     (
         "hello",
-        "Hello {{customer.name}}, this is {{agent.name}} at Meridian Travel. How can I help?",
+        "Hello {{customer.first_name}}, this is {{agent.first_name}} at Meridian Travel. How can I help?",
     ),
     (
         "hallo",
@@ -53,13 +53,13 @@ const CANNED_REPLIES: [(&str, &str); 8] = [
         "booking",
         "Could you send me your booking reference? It is at the top of your confirmation email.",
     ),
-    ("moment", "Thank you, {{customer.name}}. Please give me a moment to look into this."),
+    ("moment", "Thank you, {{customer.first_name}}. Please give me a moment to look into this."),
     ("rebook", "I can move you to another flight at no charge. Which day and time would suit you?"),
     (
         "refund",
         "Your refund will arrive within five business days. Your reference is {{conversation.id}}.",
     ),
-    ("bye", "Thank you for traveling with us, {{customer.name}}. Have a good trip!"),
+    ("bye", "Thank you for traveling with us, {{customer.first_name}}. Have a good trip!"),
 ];
 
 const SUGGESTED_TAGS: [&str; 8] =
@@ -107,6 +107,9 @@ pub async fn prepare(admin: &Client, backup_dir: &Path, shop_url: Option<&str>) 
     }
     if let Err(error) = seed_names::store(admin).await {
         warn(error.context("cannot store the sample names"));
+    }
+    if let Err(error) = store_company(admin).await {
+        warn(error.context("cannot store the sample company"));
     }
     let (replies, tags, messages, mut failures) = join4(
         store_canned_replies(admin),
@@ -238,6 +241,17 @@ async fn enable_widget(admin: &Client) -> anyhow::Result<bool> {
     Ok(true)
 }
 
+async fn store_company(admin: &Client) -> anyhow::Result<()> {
+    let set = auth::v1::SetCompanyRequest {
+        name: COMPANY.to_owned(),
+        setup_finished: true,
+        revision: admin.call(auth::v1::GetCompanyRequest::default()).await?.revision,
+        ..Default::default()
+    };
+    admin.call(set).await?;
+    Ok(())
+}
+
 async fn store_canned_replies(admin: &Client) -> anyhow::Result<()> {
     let author = sign_in(admin, "admin").await?;
     for (shortcut, text) in CANNED_REPLIES {
@@ -246,6 +260,7 @@ async fn store_canned_replies(admin: &Client) -> anyhow::Result<()> {
                 shortcut: shortcut.to_owned(),
                 text: text.to_owned(),
                 shared: true,
+                ..Default::default()
             }),
             ..Default::default()
         };

@@ -6,6 +6,8 @@ use client::Client;
 use customers::v1::{CreateCustomerRequest, CustomerDetails, Identity};
 use futures::future::{join4, try_join_all};
 use incidents::v1::{IncidentDetails, IncidentKind, IncidentScope, Playbook, Severity};
+use platform::WallClock as _;
+use platform::real::SystemClock;
 
 use super::model::{CHINA, GERMANY, Place, UNITED_STATES};
 use super::{
@@ -14,6 +16,8 @@ use super::{
 
 /// A number from the range that is reserved for fiction.
 pub(super) const HOTLINE: &str = "+1 202 555 0142";
+/// How long the past incident lasted.
+const INCIDENT_MS: u64 = 47 * 60_000;
 const REPLY_WINDOW_MS: u64 = 48 * 3_600_000;
 
 struct Profile {
@@ -105,6 +109,7 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
         connect(MESSENGER_ACCOUNT, "messenger", messenger),
         connect(CHINA_MESSENGER_ACCOUNT, "messenger", china),
         connect(MAIL_ACCOUNT, "mailbox", mailbox.clone()),
+        connect(CHINA.mailbox, "mailbox", mailbox.clone()),
         connect(US_MAIL_ACCOUNT, "mailbox", mailbox),
     ])
     .await?;
@@ -124,6 +129,43 @@ async fn offer_callbacks(admin: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Stores the profile of a chat customer with a verified email address, at which replies reach them
+/// after they have left.
+pub(super) async fn store_chat_customer(
+    admin: &Client,
+    place: &Place,
+    customer: &str,
+    name: &str,
+) -> anyhow::Result<()> {
+    let identity = |account: &str, address: String| Identity {
+        account: account.to_owned(),
+        address,
+        verified: true,
+    };
+    let request = CreateCustomerRequest {
+        details: Some(place.details_of(name)),
+        identities: vec![
+            identity(place.concierge_account, customer.to_owned()),
+            identity(place.mailbox, format!("{}@example.net", customer.replace('-', "."))),
+        ],
+        ..Default::default()
+    };
+    admin.call(request).await?;
+    Ok(())
+}
+
+impl Place {
+    fn details_of(&self, name: &str) -> CustomerDetails {
+        CustomerDetails {
+            name: name.to_owned(),
+            language: self.language.to_owned(),
+            region: self.country.to_owned(),
+            time_zone: self.time_zone.to_owned(),
+            ..Default::default()
+        }
+    }
+}
+
 impl Profile {
     fn request(&self) -> CreateCustomerRequest {
         let identity = |&(account, address): &(&str, &str)| Identity {
@@ -133,13 +175,9 @@ impl Profile {
         };
         CreateCustomerRequest {
             details: Some(CustomerDetails {
-                name: self.name.to_owned(),
-                language: self.place.language.to_owned(),
-                region: self.place.country.to_owned(),
-                time_zone: self.place.time_zone.to_owned(),
                 level: self.level.to_owned(),
                 tags: self.tags.iter().copied().map(str::to_owned).collect(),
-                ..Default::default()
+                ..self.place.details_of(self.name)
             }),
             identities: self.identities.iter().map(identity).collect(),
             ..Default::default()
@@ -179,6 +217,7 @@ async fn record_incident(admin: &Client) -> anyhow::Result<()> {
             description: "The payment provider declined valid cards.".to_owned(),
             kind: IncidentKind::TechnicalFault.into(),
             severity: Severity::Minor.into(),
+            starts_wall_ms: SystemClock.now_ms() - INCIDENT_MS,
             scope: Some(IncidentScope {
                 accounts: vec!["web-us".to_owned(), "app-us".to_owned()],
                 ..Default::default()

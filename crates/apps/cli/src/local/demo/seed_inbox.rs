@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::model::CHINA;
 use super::seed::sign_in;
+use super::seed_channels::store_chat_customer;
 use super::{CARE_QUEUE, CHINA_MESSENGER_ACCOUNT, MAIL_ACCOUNT, US_MAIL_ACCOUNT};
 
 /// How long a mail may take to reach its ticket.
@@ -167,11 +168,14 @@ async fn send_untouched_requests(admin: &Client) -> anyhow::Result<()> {
         ..Default::default()
     };
     admin.call(question).await?;
+    let customer = "liang-yu";
+    let name = "梁雨";
+    store_chat_customer(admin, &CHINA, customer, name).await?;
     // The admin is connected to Shanghai, which becomes the site of this conversation.
     let left_message = OpenRequest {
         account: CHINA.concierge_account.to_owned(),
-        customer: "sample-liang-yu".to_owned(),
-        display_name: "梁雨".to_owned(),
+        customer: customer.to_owned(),
+        display_name: name.to_owned(),
         language: CHINA.language.to_owned(),
         queue: CARE_QUEUE.to_owned(),
         text: "租的车可以加一个儿童座椅吗？订单号是 MT3C8L。".to_owned(),

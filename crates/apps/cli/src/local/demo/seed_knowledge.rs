@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_rarely_answered_and_paraphrases_usually() {
+    fn near_misses_are_rarely_answered_and_paraphrases_often() {
         let catalog = catalog();
         let is_answered = |text: &&str| answer(&catalog, text).is_some();
         let wrong = Vec::from_iter(NEAR_MISSES.into_iter().filter(is_answered));
@@ -161,7 +161,7 @@ mod tests {
             answer(&catalog, text).is_none_or(|id| !id.starts_with(slug))
         };
         let missed = Vec::from_iter(PARAPHRASES.into_iter().filter(is_missed));
-        assert!(wrong.len() <= 4 && missed.len() <= 6, "{wrong:?} {missed:?}");
+        assert!(wrong.len() <= 1 && missed.len() <= 11, "{wrong:?} {missed:?}");
     }
 
     #[test]

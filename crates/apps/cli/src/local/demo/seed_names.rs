@@ -27,6 +27,7 @@ const NAMES: &[(NameKind, &str, &str)] = &[
     (NameKind::Account, "demo-cn", "Concierge chat China"),
     (NameKind::Account, "demo-us", "Concierge chat US"),
     (NameKind::Account, "demo-wechat-cn", "WeChat China"),
+    (NameKind::Account, "demo-mail-cn", "Support mailbox China"),
     (NameKind::Account, "demo-mail-us", "Support mailbox US"),
     (NameKind::Account, "web-cn", "Website China"),
     (NameKind::Account, "app-cn", "App China"),
@@ -36,6 +37,7 @@ const NAMES: &[(NameKind, &str, &str)] = &[
     (NameKind::Account, "app-us", "App US"),
     (NameKind::Account, "mail-us", "Mailbox US"),
     (NameKind::Account, "phone-us", "Hotline US"),
+    (NameKind::Hours, "back-office", "Back office"),
     (NameKind::Hours, "germany", "Germany"),
     (NameKind::Hours, "hotline-us", "Hotline US"),
 ];

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::model::UNITED_STATES;
 use super::seed::sign_in;
+use super::seed_channels::store_chat_customer;
 
 /// How long an agent may take to handle their chats.
 const WORK_TIME_MAX: Duration = Duration::from_secs(30);
@@ -35,10 +36,10 @@ const MIA: [Chat; 2] = [
         ],
     },
     Chat {
-        name: "Marco Bellini",
+        name: "Paolo Conti",
         messages: [
             "Can I take my cello on board?",
-            "Hello Marco! Yes, if you book an extra seat for it. That costs the base fare without taxes.",
+            "Hello Paolo! Yes, if you book an extra seat for it. That costs the base fare without taxes.",
             "Good. How do I book that?",
             "Open your booking, choose Extras and then Extra seat, at least 48 hours before departure.",
         ],
@@ -108,7 +109,15 @@ pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
     );
     let pending = try_join_all([&cello, &name].map(|id| create(admin, id, false)));
     try_join4(submitted, appealed, calibration, pending).await?;
+    resolve_tickets(admin).await?;
     Ok([canceled, cello, refund, name])
+}
+
+/// Resolves the tickets of the chats, so that the agents' inboxes hold only unfinished work.
+async fn resolve_tickets(admin: &Client) -> anyhow::Result<()> {
+    let mut found = admin.call(tickets::v1::ListTicketsRequest::default()).await?.tickets;
+    found.retain(|ticket| ticket.account == UNITED_STATES.concierge_account);
+    Ok(super::supervisor::resolve(admin, found).await?)
 }
 
 /// Handles two chats as an agent, signs out again, and returns their IDs.
@@ -149,9 +158,11 @@ async fn handle(
     chat: Chat,
 ) -> anyhow::Result<String> {
     let Chat { name, messages: [question, answer, follow_up, last] } = chat;
+    let customer = name.to_lowercase().replace(' ', "-");
+    store_chat_customer(admin, &UNITED_STATES, &customer, name).await?;
     let open = api::OpenRequest {
         account: UNITED_STATES.concierge_account.to_owned(),
-        customer: name.to_lowercase().replace(' ', "-"),
+        customer,
         display_name: name.to_owned(),
         language: UNITED_STATES.language.to_owned(),
         text: question.to_owned(),

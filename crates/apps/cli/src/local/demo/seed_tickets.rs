@@ -1,5 +1,5 @@
-//! The sample ticket settings, rules, macros and tickets. Their customers have no external channel,
-//! so seeding sends no message.
+//! The sample ticket settings, rules, macros and tickets. Replies to their customers go to the
+//! simulated mailboxes.
 
 use anyhow::{Context as _, anyhow};
 use client::Client;
@@ -34,7 +34,7 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
     let problem = json!({
         "problem": true,
         "subject": "App 5.2 shows blank boarding passes",
-        "changes": { "type": "fault", "priority": "PRIORITY_HIGH" },
+        "changes": { "type": "fault", "priority": "PRIORITY_HIGH", "assignee": "noah" },
     });
     let problem_id = create(&supervisor, problem).await?.ticket_id;
     let samples: Vec<Value> = serde_json::from_str(TICKETS)?;
@@ -59,7 +59,7 @@ async fn store_ticket(
 ) -> anyhow::Result<()> {
     let mut request = sample["create"].take();
     let place = PLACES.iter().find(|place| request["language"] == place.language);
-    let account = place.context("no customers speak the ticket's language")?.concierge_account;
+    let account = place.context("no customers speak the ticket's language")?.mailbox;
     request["account"] = json!(account);
     if sample["linked"] == true {
         request["changes"]["problemId"] = json!(problem_id);

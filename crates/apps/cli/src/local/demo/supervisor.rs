@@ -35,12 +35,21 @@ async fn resolve_follow_ups(client: &Client) -> Result<(), CallError> {
         filter: Some(api::TicketFilter { conditions: Some(conditions), ..Default::default() }),
         ..Default::default()
     };
-    let tickets = older_follow_ups(client.call(list).await?.tickets);
+    resolve(client, older_follow_ups(client.call(list).await?.tickets)).await
+}
+
+/// Resolves tickets as they were read. One that has changed since stays as it is.
+pub(super) async fn resolve(client: &Client, tickets: Vec<api::Ticket>) -> Result<(), CallError> {
     if tickets.is_empty() {
         return Ok(());
     }
+    let revision = |ticket: api::Ticket| api::TicketRevision {
+        ticket_id: ticket.ticket_id,
+        revision: ticket.revision,
+        seen_sequence: ticket.last_sequence,
+    };
     let resolve = api::BulkUpdateTicketsRequest {
-        tickets,
+        tickets: tickets.into_iter().map(revision).collect(),
         changes: Some(api::TicketChanges {
             status: api::TicketStatus::Resolved.into(),
             ..Default::default()
@@ -51,14 +60,9 @@ async fn resolve_follow_ups(client: &Client) -> Result<(), CallError> {
 }
 
 /// Selects the follow-ups to resolve from a list that starts with the latest.
-fn older_follow_ups(mut tickets: Vec<api::Ticket>) -> Vec<api::TicketRevision> {
+fn older_follow_ups(mut tickets: Vec<api::Ticket>) -> Vec<api::Ticket> {
     tickets.retain(|ticket| customer::dialogue_of(&ticket.customer).is_some());
-    let name = |ticket: api::Ticket| api::TicketRevision {
-        ticket_id: ticket.ticket_id,
-        revision: ticket.revision,
-        seen_sequence: ticket.last_sequence,
-    };
-    tickets.into_iter().skip(FOLLOW_UPS_KEPT).map(name).collect()
+    tickets.into_iter().skip(FOLLOW_UPS_KEPT).collect()
 }
 
 #[cfg(test)]

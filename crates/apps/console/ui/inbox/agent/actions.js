@@ -16,14 +16,26 @@ import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../compo
 import { invitations, isConsultation, refreshInvitations } from "../invitations.js";
 import { t } from "../messages.js";
 import { currentView, isOpenItem, itemPath, minePath, openNext } from "../paths.js";
-import { addToDraft, forgetDrafts, forgetSaved, hasOutcome, saved, setSaved } from "../saved.js";
+import { addToDraft, draftKey, forgetDrafts, forgetSaved, hasOutcome, saved, setSaved } from "../saved.js";
+import { mayPassUnseen } from "../seen.js";
 import { changeTicket } from "../ticket/data.js";
+import { offerUndo, undoStatus } from "../undo.js";
 import { isEndedByErasure, isErased, isOwnEndedCall } from "../voice/erased.js";
 import { phoneOfferKind } from "../voice/labels.js";
 import { deliverCallNotes, postCallNotes } from "../voice/notes.js";
 import { act, requireSession } from "./session.js";
 import { conversations, findWork, offers, until, workIn } from "./store.js";
-import { byRisk, hasEnded, hasLeftovers, isAnswered, isEndedByTicket, shownStage, stageOf } from "./work.js";
+import {
+  byRisk,
+  customerName,
+  excerpt,
+  hasEnded,
+  hasLeftovers,
+  isAnswered,
+  isEndedByTicket,
+  shownStage,
+  stageOf,
+} from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 /** @typedef {{toAgent?: string, toQueue?: string, toSite?: string, wait?: boolean, note?: string}} Transfer */
@@ -31,6 +43,8 @@ import { byRisk, hasEnded, hasLeftovers, isAnswered, isEndedByTicket, shownStage
 const QUESTION_BYTES_MAX = LIMITS["desk.StartConsultationRequest.text.bytes"];
 /** The default disposition that says that work remains. */
 const FOLLOW_UP = "follow-up";
+/** The default disposition that says what resolving says. */
+export const RESOLVED = "resolved";
 /** How often the calls that have ended are checked for an erasure. */
 const ERASURE_POLL_MS = 1_000;
 
@@ -132,9 +146,33 @@ export async function moveOn(id) {
 
 /** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
 export async function resolve(work, wrapUp = false) {
+  if (!(await mayPassUnseen(work.id))) return;
   await drained(work.id);
-  await act("AgentService/CloseConversation", { ...asOwner(work), wrapUp, readSequence: readSequence(work) });
+  // The stream can report the end before the call returns.
+  setSaved(work.id, "chosenStatus", "TICKET_STATUS_RESOLVED");
+  const request = { ...asOwner(work), wrapUp, readSequence: readSequence(work) };
+  await act("AgentService/CloseConversation", request).catch((error) => {
+    setSaved(work.id, "chosenStatus", "");
+    throw error;
+  });
+  const text = t("resolvedFor", { name: excerpt(customerName(work.summary)) });
+  offerUndo([draftKey(work.id)], text, () => reopenResolved(work));
   await moveOn(work.id);
+}
+
+/** Takes back the resolution of a conversation. Its customer and the agent then continue in the ticket. @param {Work} work */
+async function reopenResolved(work) {
+  const { id } = work;
+  const { ticket } = await connection.call("TicketService/GetTicket", { conversationId: id });
+  const [ticketId] = ticket ? await undoStatus([ticket.ticketId]) : [];
+  if (!ticketId) throw new ApiError({ message: t("notUndone", { count: 1, id: ticket?.ticketId ?? "" }) });
+  toast(t("undone"));
+  navigate(minePath(ticketId));
+  setSaved(id, "chosenStatus", "");
+  const ended = findWork(id);
+  if (ended && ended.removal === undefined) await act("AgentService/FinishWrapUp", asOwner(ended));
+  if (await until(() => findWork(id)?.removal !== undefined || !findWork(id))) forget(id);
+  focusRequest.value = { id: ticketId };
 }
 
 /** @param {Work} work @param {Transfer} target */
@@ -203,12 +241,21 @@ async function watchForErasures() {
   setTimeout(watchForErasures, ERASURE_POLL_MS);
 }
 
+/** Returns the outcome that the agent has chosen in the form, or else by resolving the conversation. @param {string} id */
+export function dispositionOf(id) {
+  const isOffered = settings.value?.dispositions.some(({ code }) => code === RESOLVED);
+  const isResolved = isOffered && saved(id, "chosenStatus") === "TICKET_STATUS_RESOLVED";
+  return saved(id, "disposition") || (isResolved ? RESOLVED : "");
+}
+
 /** Records the outcome, which also works after the time for wrap-up has run out, and frees the agent. @param {Work} work */
 export async function finishWrapUp(work) {
   const { id } = work;
+  // This resolves a ticket whose customer has written last.
+  if (hasEnded(work) && !(await mayPassUnseen(id))) return;
   if (await isErased(work)) return discardErased(work);
   await deliverCallNotes(work);
-  const outcome = { disposition: saved(id, "disposition"), summary: saved(id, "summary").trim() };
+  const outcome = { disposition: dispositionOf(id), summary: saved(id, "summary").trim() };
   if (outcome.disposition && hasEnded(work)) {
     await connection.call("DeskService/SetDisposition", { requestId: newId(), conversationId: id, ...outcome });
     if (outcome.disposition === FOLLOW_UP) keepTicketOpen(id).catch(toastError);

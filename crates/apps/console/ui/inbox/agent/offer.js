@@ -5,13 +5,14 @@ import { plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
 import { duration, stopwatch } from "../../lib/format.js";
 import { useAction, useTick } from "../../lib/hooks.js";
+import { ariaKeys, keyNames } from "../../lib/keys.js";
 import { queueName, siteName } from "../../lib/names.js";
 import { html, useMemo } from "../../lib/preact.js";
 import { accept, decline } from "./actions.js";
 import { channelName } from "../channels.js";
 import { isListInUse } from "../list/pointer.js";
 import { t } from "../messages.js";
-import { useActions, useShortcuts } from "../shortcuts.js";
+import { useActions } from "../shortcuts.js";
 import { agent, offers } from "./store.js";
 import { customerName, offerTitle } from "./work.js";
 import { answer as answerCall } from "../voice/actions.js";
@@ -52,8 +53,7 @@ function OfferCard({ offer, isFirst }) {
   const { conversation } = offer;
   const kind = phoneOfferKind(conversation);
   const take = answer(kind ? answerCall : accept);
-  useShortcuts({ "alt+y": isFirst && take });
-  useActions([isFirst && { label: t("keyAccept"), key: "y", onSelect: take }]);
+  useActions([isFirst && { label: t("keyAccept"), key: "accept", onSelect: take }]);
   const name = customerName(conversation);
   const site = conversation?.site !== agent.value?.site && conversation?.site;
   const facts = [
@@ -81,9 +81,9 @@ function OfferCard({ offer, isFirst }) {
       </p>`
     }
     <div class="row">
-      <button type="button" class="btn primary grow" aria-busy=${action.busy} aria-keyshortcuts=${isFirst ? "Alt+Y" : undefined}
+      <button type="button" class="btn primary grow" aria-busy=${action.busy} aria-keyshortcuts=${isFirst ? ariaKeys("accept") : undefined}
         onClick=${take}>
-        ${kind && kind !== "callback" ? [icon("phone"), phone("answer")] : t("accept")}${isFirst && html`<kbd aria-hidden="true">Alt Y</kbd>`}
+        ${kind && kind !== "callback" ? [icon("phone"), phone("answer")] : t("accept")}${isFirst && html`<kbd aria-hidden="true">${keyNames("accept")}</kbd>`}
       </button>
       <button type="button" class="btn" onClick=${answer(decline)}>${t("decline")}</button>
     </div>

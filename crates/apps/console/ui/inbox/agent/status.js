@@ -1,10 +1,12 @@
 // The agent's status: its menu, their capacity, and notices about changes that the agent did not make.
 
 import { me } from "../../app/session.js";
+import { chatLoad } from "../../components/chat-load.js";
 import { Dialog } from "../../components/dialog.js";
 import { Field } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
+import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { userName } from "../../lib/names.js";
@@ -72,16 +74,12 @@ function StatusMenu() {
 export function StatusFooter() {
   if (!agent.value) return null;
   const { usedUnits, capacity } = agent.value;
-  const count = conversations.value.filter((work) => ["active", "wrapUp"].includes(stageOf(work))).length;
   return html`<footer class="load">
     <${StatusMenu} />
     ${
       isOnCall()
         ? html`<p class="soft">${phone("noOffers")}</p>`
-        : html`<p class="row soft">
-          <span class="clip">${t("conversationCount", { count })}</span>
-          <span class="sr">${t("capacity")}</span><span class="end num">${usedUnits} / ${capacity}</span>
-        </p>`
+        : html`<p class="soft clip num">${chatLoad(agent.value)}</p>`
     }
     <span class="meter accent" style=${{ "--value": `${Math.min(100, (100 * usedUnits) / Math.max(1, capacity))}%` }} />
   </footer>`;
@@ -107,6 +105,6 @@ export function StatusNotices() {
     ${problem && notice("bad", problem, t("logInAgain"), () => logIn())}
     ${isNotResponding && notice("bad", t("notRespondingText"), t("imBack"), () => setStatus(READY).catch(toastError))}
     ${setBy && notice("warn", reason ? `${setBy} ${t("reason", { reason: excerpt(reason, 200) })}` : setBy)}
-    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), t("undo"), undo)}
+    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), common("cancel"), undo)}
   </div>`;
 }

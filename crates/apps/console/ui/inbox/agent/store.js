@@ -5,6 +5,7 @@
 
 import { effect, signal } from "../../lib/preact.js";
 import { alertMessage, alertOffer, alertRemoval, alertStatus, alertWarning } from "../alerts.js";
+import { readOn } from "../conversation/reader.js";
 import { draftKey, hasOutcome, keptConversations, saved, setSaved } from "../saved.js";
 import { isFromCustomer, stageOf, unanswered } from "./work.js";
 
@@ -13,6 +14,8 @@ import { isFromCustomer, stageOf, unanswered } from "./work.js";
 
 /** How long a typing indicator lasts unless it is renewed. */
 const TYPING_MS = 6_000;
+/** How long reading a redacted transcript may take. */
+const READ_AGAIN_MS = 60_000;
 
 export const agent = signal(/** @type {api.AgentSummary | undefined} */ (undefined));
 export const offers = signal(/** @type {Offer[]} */ ([]));
@@ -87,6 +90,25 @@ function onOffer(offer) {
   alertOffer(offer);
 }
 
+/** Replaces a conversation's items and notes with those that are stored now, and keeps later ones. @param {string} id */
+async function readAgain(id) {
+  // If this fails, the timeline still shows the ticket's redacted entries in their place.
+  const read = await readOn(id, undefined, AbortSignal.timeout(READ_AGAIN_MS)).catch(() => undefined);
+  if (!read) return;
+  update(id, ({ items, notes }) => ({
+    items: [...read.items, ...items.slice(read.items.length)],
+    notes: [...read.notes, ...notes.slice(read.notes.length)],
+  }));
+}
+
+/** @param {api.ConversationSummary} summary */
+function onSummary(summary) {
+  const id = summary.conversationId;
+  const known = findWork(id);
+  update(id, () => ({ summary }));
+  if (known && summary.redactions > known.summary.redactions) void readAgain(id);
+}
+
 /** @param {api.AssignedConversation} assigned */
 function onConversation({ conversation: summary, items, notes }) {
   if (!summary) return;
@@ -97,8 +119,8 @@ function onConversation({ conversation: summary, items, notes }) {
     conversations.value = [...conversations.value, { id, summary, items, notes }];
     return;
   }
+  onSummary(summary);
   update(id, (known) => ({
-    summary,
     removal: undefined,
     items: [...known.items, ...items.slice(known.items.length)],
     notes: [...known.notes, ...notes.slice(known.notes.length)],
@@ -181,7 +203,7 @@ export function applyResponse(response) {
   if (response.offer) onOffer(response.offer);
   if (offerEnded) offers.value = offers.value.filter(({ offerId }) => offerId !== offerEnded.offerId);
   if (response.conversation) onConversation(response.conversation);
-  if (summary) update(summary.conversationId, () => ({ summary }));
+  if (summary) onSummary(summary);
   if (response.item) onItem(response.item);
   if (response.note) onNote(response.note);
   if (response.indicator) onIndicator(response.indicator);

@@ -111,6 +111,18 @@ export function hasEnded({ id, items, summary }) {
   return Number(summary.endedWallMs) > 0 || items.some(({ change }) => change?.kind === "KIND_CLOSED");
 }
 
+/** Says who or what has ended a conversation. @param {Work} work */
+export function endText({ id, items, summary }) {
+  const status = saved(id, "chosenStatus");
+  if (status) return t(status === "TICKET_STATUS_RESOLVED" ? "endedResolved" : "endedByYou");
+  const by = items.findLast(({ change }) => change?.kind === "KIND_CLOSED")?.change?.by;
+  if (!by || phoneOfferKind(summary)) return t("removedClosed");
+  if (by.kind === "KIND_CUSTOMER") return t("endedByCustomer");
+  if (by.kind === "KIND_SYSTEM") return t(Number(summary.customerLeftWallMs) > 0 ? "endedAway" : "endedInactive");
+  if (by.kind === "KIND_SUPERVISOR" && by.name !== SYSTEM) return t("endedBy", { name: userName(by.name) });
+  return t("removedClosed");
+}
+
 /** @param {string} outcome @param {boolean} isBySupervisor @param {string} formerQueue */
 function outcomeText(outcome, isBySupervisor, formerQueue) {
   const queue = /^transferred to queue (.*)/.exec(outcome)?.[1];
@@ -129,8 +141,10 @@ export const isAnswered = ({ id, summary, removal }) =>
   summary.asynchronous && removal === "closed" && !!saved(id, "ticketId");
 
 /** Translates the explanation in `ConversationRemoved`. @param {Work} work @param {string} removal */
-export function removalText({ id, summary }, removal) {
+export function removalText(work, removal) {
+  const { id, summary } = work;
   if (saved(id, "isTransferred")) return t("transferred");
+  if (removal === "closed") return endText(work);
   const [, outcome = "", supervisor, reason] = /^(.*?)(?:: by supervisor ([^,]*)(?:, (.*))?)?$/s.exec(removal) ?? [];
   const text = outcomeText(outcome, !!supervisor, summary.queue);
   if (!supervisor || supervisor === SYSTEM) return text;

@@ -5,13 +5,13 @@ import { Field } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner } from "../../components/states.js";
 import { useAction } from "../../lib/hooks.js";
-import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
-import { dismiss, finishWrapUp, focusRequest } from "./actions.js";
+import { html, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
+import { RESOLVED, dismiss, dispositionOf, finishWrapUp, focusRequest } from "./actions.js";
 import { choiceLabel, settings } from "../catalog.js";
 import { t } from "../messages.js";
 import { refusalOf } from "../composer/outbox.js";
 import { draftFiles, saved, setSaved } from "../saved.js";
-import { hasEnded, removalText, stageOf } from "./work.js";
+import { endText, hasEnded, removalText, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 
@@ -28,20 +28,38 @@ function Leftovers({ id }) {
     value=${text} error=${refusalOf(id)?.text} />`;
 }
 
+/** Asks for the outcome, unless the agent has given it by resolving the conversation. @param {{id: string}} props */
+function Outcome({ id }) {
+  const [isChanging, setChanging] = useState(false);
+  const group = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => {
+    if (isChanging) /** @type {HTMLElement | null | undefined} */ (group.current?.querySelector(":checked"))?.focus();
+  }, [isChanging]);
+  // An agent who has set another status has said that the request is not resolved.
+  const isUnresolved = !["", "TICKET_STATUS_RESOLVED"].includes(saved(id, "chosenStatus"));
+  const choices = (settings.value?.dispositions ?? []).filter(({ code }) => !(isUnresolved && code === RESOLVED));
+  const chosen = choices.find(({ code }) => code === dispositionOf(id));
+  if (chosen && !saved(id, "disposition") && !isChanging)
+    return html`<p class="row">
+      <span>${t("outcomeIs", { outcome: choiceLabel(chosen) })}</span>
+      <button type="button" class="btn small ghost" onClick=${() => setChanging(true)}>${t("changeOutcome")}</button>
+    </p>`;
+  return html`<div ref=${group} class="choices" role="radiogroup" aria-label=${t("disposition")}>
+    ${choices.map(
+      (choice) => html`<label key=${choice.code} class="choice">
+        <input type="radio" name="disposition" required=${saved(id, "summary").trim() !== ""} checked=${choice === chosen}
+          onChange=${() => setSaved(id, "disposition", choice.code)} />
+        <span class="clip">${choiceLabel(choice)}</span>
+      </label>`,
+    )}
+  </div>`;
+}
+
 /** @param {{id: string}} props */
 function OutcomeFields({ id }) {
   const summary = saved(id, "summary");
-  const choices = settings.value?.dispositions ?? [];
-  if (choices.length === 0) return null;
-  return html`<div class="choices" role="radiogroup" aria-label=${t("disposition")}>
-      ${choices.map(
-        (choice) => html`<label key=${choice.code} class="choice">
-          <input type="radio" name="disposition" required=${summary.trim() !== ""} checked=${choice.code === saved(id, "disposition")}
-            onChange=${() => setSaved(id, "disposition", choice.code)} />
-          <span class="clip">${choiceLabel(choice)}</span>
-        </label>`,
-      )}
-    </div>
+  if (!settings.value?.dispositions.length) return null;
+  return html`<${Outcome} id=${id} />
     <${Field} as="textarea" rows="2" dir="auto" maxlength=${SUMMARY_CHARACTERS_MAX} label=${t("summary")} value=${summary}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setSaved(id, "summary", event.currentTarget.value)} />
     <${SummaryButton} id=${id}
@@ -55,7 +73,9 @@ export function WrapUp({ work, hasComposer }) {
   useLayoutEffect(() => {
     if (focusRequest.value?.id !== work.id) return;
     focusRequest.value = undefined;
-    /** @type {HTMLElement | null | undefined} */ (form.current?.querySelector("input, button"))?.focus();
+    /** @type {HTMLElement | null | undefined} */ (
+      form.current?.querySelector("input, textarea:not([readonly]), .primary")
+    )?.focus();
   }, [focusRequest.value]);
   /** @param {SubmitEvent} event */
   function submit(event) {
@@ -65,7 +85,7 @@ export function WrapUp({ work, hasComposer }) {
   return html`<form ref=${form} class="closing" aria-label=${t("wrapUp")} onSubmit=${submit}>
     <div role="status">
       <h3>${t("wrapUp")}</h3>
-      <p class="muted sm">${t(isOver ? "wrapUpOver" : isEnded ? "wrapUpText" : "wrapUpTransferred")}</p>
+      <p class="muted sm">${isEnded ? endText(work) : t("wrapUpTransferred")} ${isOver && t("wrapUpOver")}</p>
     </div>
     ${isEnded && html`<${OutcomeFields} id=${work.id} />`}
     ${!hasComposer && html`<${Leftovers} id=${work.id} />`}

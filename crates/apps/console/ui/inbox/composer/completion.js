@@ -1,5 +1,6 @@
 // The text rules behind canned replies and mentions.
 
+import { firstName } from "../../lib/first-name.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 
 /**
@@ -12,6 +13,11 @@ import { LIMITS, LISTS } from "../../lib/server.js";
 const NAMES = LISTS["desk.VARIABLES"].join("|").replaceAll(".", "\\.");
 /** A variable of a canned reply. */
 export const VARIABLE = new RegExp(String.raw`\{\{\s*(${NAMES}|attribute\.[^{}\s]{1,128})\s*\}\}`, "g");
+const FIRST_NAME = String.raw`\{\{\s*customer\.first_name\s*\}\}`;
+const NAME_IN_GREETING = new RegExp(
+  String.raw`(?<=^|<div>)${FIRST_NAME}[,，、]? ?|(?:,? |&nbsp;)?((?:<\w+>)*)${FIRST_NAME}`,
+  "gm",
+);
 const MENTIONS_MAX = LIMITS["desk.MentionColleaguesRequest.users.items"];
 const QUERY_MAX = 64;
 
@@ -42,18 +48,26 @@ export function matchReplies(replies, query) {
 }
 
 /**
- * Replaces a canned reply's variables. One without a value stays, for the agent to fill in.
- * @param {string} text @param {Variables} source @param {string} agentName
+ * Replaces a canned reply's variables. One without a value stays, for the agent to fill in. A greeting does without a
+ * first name, so that one takes the space before it, or the comma after it at the start of a line.
+ * @param {string} text @param {Variables} source @param {string} agentName @param {(value: string) => string} [encode] Escapes a value.
  */
-export function fillVariables(text, { customerDisplayName, conversationId, attributes }, agentName) {
+export function fillVariables(text, { customerDisplayName, conversationId, attributes }, agentName, encode = String) {
   /** @type {Record<string, string>} */
-  const values = { "customer.name": customerDisplayName, "agent.name": agentName, "conversation.id": conversationId };
+  const values = {
+    "customer.first_name": firstName(customerDisplayName),
+    "customer.name": customerDisplayName,
+    "agent.first_name": firstName(agentName) || agentName,
+    "agent.name": agentName,
+    "conversation.id": conversationId,
+  };
   const attribute = (/** @type {string} */ variable) =>
     attributes
       .filter(({ name }) => `attribute.${name}` === variable)
       .map(({ value }) => value)
       .join(", ");
-  return text.replace(VARIABLE, (whole, variable) => values[variable] || attribute(variable) || whole);
+  const greeted = values["customer.first_name"] ? text : text.replace(NAME_IN_GREETING, "$1");
+  return greeted.replace(VARIABLE, (whole, variable) => encode(values[variable] || attribute(variable)) || whole);
 }
 
 /** Returns the lowercase user names that a note mentions. @param {string} text */

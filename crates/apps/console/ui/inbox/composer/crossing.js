@@ -8,7 +8,6 @@ import { isFromCustomer } from "../agent/work.js";
 import { hasDraft, saved, setSaved } from "../saved.js";
 
 /** @typedef {import("../ticket/page.js").Item} Item */
-/** The last entry of the timeline, and the last item of the agent's conversation. @typedef {{entry: number, conversationId?: string, item: number}} Position */
 
 /** A person who is typing has not read a message that is younger than this. */
 const REACTION_MS = 2_000;
@@ -21,10 +20,14 @@ export function useReplyStart({ id, ticket, work }) {
   const isBegun = hasDraft(id, "reply");
   const start = saved(id, "replyStart");
   useLayoutEffect(() => {
-    if (!isBegun && start) setSaved(id, "replyStart", null);
     if (!isBegun || start || !ticket) return;
     const item = Number(work?.items.at(-1)?.sequence ?? 0);
-    setSaved(id, "replyStart", { entry: ticket.lastSequence, conversationId: work?.id, item });
+    setSaved(id, "replyStart", {
+      entry: ticket.lastSequence,
+      conversationId: work?.id,
+      item,
+      wallMs: connection.now(),
+    });
   }, [isBegun, !start, !ticket]);
 }
 

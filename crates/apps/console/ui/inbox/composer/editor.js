@@ -5,50 +5,106 @@
 import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
 import DOMPurify from "../../vendor/dompurify.js";
 import Squire from "../../vendor/squire.js";
+import { toChatText } from "./chat-text.js";
 import { VARIABLE, triggerAt } from "./completion.js";
+import { useLosses } from "./field.js";
 import { toDraftHtml, withoutStyles } from "./mail.js";
+import { hasOnlyFiles, readTransfer } from "./paste.js";
+
+/** @typedef {import("./uploads.js").Source} Source */
 
 const ALLOWED = {
   ALLOWED_TAGS:
     "a b blockquote br code div em h1 h2 h3 hr i img li ol p pre s strong sub sup table tbody td th thead tr u ul".split(
       " ",
     ),
-  ALLOWED_ATTR: ["alt", "colspan", "data-cid", "data-style", "dir", "href", "rowspan"],
-  ADD_URI_SAFE_ATTR: ["data-style"],
+  ALLOWED_ATTR: "alt colspan data-cid data-upload dir href rowspan start type value width".split(" "),
   ALLOW_DATA_ATTR: false,
   ALLOW_ARIA_ATTR: false,
 };
 /** The undo history also has the images' addresses, and hidden inputs that mark the selection. */
 const ALLOWED_IN_HISTORY = {
   ALLOWED_TAGS: [...ALLOWED.ALLOWED_TAGS, "input"],
-  ALLOWED_ATTR: [...ALLOWED.ALLOWED_ATTR, "id", "src", "type"],
+  ALLOWED_ATTR: [...ALLOWED.ALLOWED_ATTR, "id", "src"],
   ALLOWED_URI_REGEXP: /^(?:(?:https?|mailto|tel|blob):|[^:]*$)/i,
 };
 const UNDO_STEPS_MAX = 100;
 
-/** The address of each inline image that this page has uploaded. After a reload, an image shows its name. @type {Map<string, string>} */
-const imageUrls = new Map();
+/** The inline images that this page has. Any other one shows its name. @type {Map<string, {url: string, content: Blob}>} */
+const images = new Map();
+/** The number of pictures that have been pasted, which numbers their places. */
+let pastedPictures = 0;
 
-/** @param {string} markup */
-function sanitize(markup) {
+/** Shows a stored image wherever a draft has it. @param {string} id @param {Blob} content */
+export function showStoredImage(id, content) {
+  const image = images.get(id) ?? { url: URL.createObjectURL(content), content };
+  images.set(id, image);
+  for (const shown of document.querySelectorAll(`.mail-field img[data-cid="${CSS.escape(id)}"]`))
+    shown.setAttribute("src", image.url);
+}
+
+/** Returns an image that was copied from a draft. It is uploaded again, because a file belongs to one customer. @param {Element} image */
+function copiedImage(image) {
+  const content = images.get(image.getAttribute("data-cid") ?? "")?.content;
+  return content && new File([content], content instanceof File ? content.name : "image", { type: content.type });
+}
+
+/** Parses the HTML of a draft or a signature. Foreign HTML first needs `paste.js`. @param {string} markup */
+export function sanitize(markup) {
   const parsed = DOMPurify.sanitize(withoutStyles(markup), { ...ALLOWED, RETURN_DOM_FRAGMENT: true });
   const fragment = parsed ? document.importNode(parsed, true) : new DocumentFragment();
-  for (const element of fragment.querySelectorAll("[data-style]")) {
-    // Some word processors wrap everything in a bold element that is not bold.
-    const isFalseBold =
-      element.localName === "b" && /font-weight:\s*normal/.test(element.getAttribute("data-style") ?? "");
-    if (isFalseBold) element.replaceWith(...element.childNodes);
-    element.removeAttribute("data-style");
-  }
   for (const image of fragment.querySelectorAll("img")) {
-    const url = imageUrls.get(image.dataset.cid ?? "");
+    const url = images.get(image.dataset.cid ?? "")?.url;
     if (url) image.src = url;
-    else if (!image.dataset.cid) image.remove();
+    else if (!image.dataset.cid && !image.dataset.upload) image.remove();
   }
   return fragment;
 }
 
 class Editor extends Squire {
+  /** The `data-upload` of the place of each picture that is being uploaded. @type {Map<Source, string>} */
+  places = new Map();
+  /** Replaces the next insertion of foreign HTML. Only its event can read a paste or a drop. @type {(() => void) | undefined} */
+  pendingInsertion = undefined;
+
+  /** @override @param {string} markup @param {boolean} [isPaste] @returns {Squire} */
+  insertHTML(markup, isPaste) {
+    const insert = isPaste ? this.pendingInsertion : undefined;
+    this.pendingInsertion = undefined;
+    if (!insert) return super.insertHTML(markup, isPaste);
+    insert();
+    return this;
+  }
+
+  /** @override @param {string} text @param {boolean} isPaste */
+  insertPlainText(text, isPaste) {
+    this.pendingInsertion = undefined;
+    return super.insertPlainText(text, isPaste);
+  }
+
+  /**
+   * Inserts HTML at once, with a place for each picture until it is uploaded.
+   * @param {import("./paste.js").Pasted} pasted @param {import("./field.js").OnFiles} [onFiles]
+   */
+  async insertPasted({ root, pictures }, onFiles) {
+    for (const image of root.querySelectorAll("img")) {
+      const picture = pictures[Number(image.dataset.upload)];
+      image.dataset.upload = String(++pastedPictures);
+      if (picture) this.places.set(picture, image.dataset.upload);
+    }
+    super.insertHTML(root.innerHTML, true);
+    if (pictures.length > 0) await onFiles?.(pictures, true);
+    for (const picture of pictures) {
+      this.placeOf(picture)?.remove();
+      this.places.delete(picture);
+    }
+  }
+
+  /** @param {Source} picture */
+  placeOf(picture) {
+    return this.getRoot().querySelector(`img[data-upload="${this.places.get(picture)}"]`);
+  }
+
   /** Undo and redo assign to `innerHTML`, which takes only a trusted value. @override @param {string} markup */
   _setRawHTML(markup) {
     const trusted = DOMPurify.sanitize(withoutStyles(markup), { ...ALLOWED_IN_HISTORY, RETURN_TRUSTED_TYPE: true });
@@ -62,9 +118,7 @@ class Editor extends Squire {
   }
 
   text() {
-    // biome-ignore lint/performance/useDomNodeTextContent: The line breaks come from the layout.
-    const shown = this.getRoot().innerText;
-    return shown.replaceAll("\u200b", "").replaceAll("\u00a0", " ").replaceAll("\n\n\n", "\n\n").trim();
+    return toChatText(this.getRoot());
   }
 
   trigger() {
@@ -89,7 +143,7 @@ class Editor extends Squire {
       this.select(node, match.index, match.index + match[0].length);
       return match[0];
     }
-    return undefined;
+    return this.getHTML().match(VARIABLE)?.[0];
   }
 
   /** @param {import("./field.js").Style} style */
@@ -106,27 +160,40 @@ class Editor extends Squire {
 
 /** @param {Editor} editor @returns {import("./field.js").Handle} */
 function handleOf(editor) {
+  /** @param {import("./completion.js").Trigger} [replaced] */
+  function selectWord(replaced) {
+    editor.focus();
+    const { startContainer: node } = editor.getSelection();
+    if (replaced && node instanceof Text && replaced.end <= node.length)
+      editor.select(node, replaced.start, replaced.end);
+  }
   return {
     focus: () => void editor.focus(),
     insert(text, replaced) {
-      editor.focus();
-      const { startContainer: node } = editor.getSelection();
-      if (replaced && node instanceof Text && replaced.end <= node.length)
-        editor.select(node, replaced.start, replaced.end);
+      selectWord(replaced);
       editor.insertPlainText(text, false);
+    },
+    insertFormatted(pasted, replaced, onFiles) {
+      selectWord(replaced);
+      void editor.insertPasted(pasted, onFiles);
     },
     selectVariable: () => editor.selectVariable(),
     toggle: (style) => editor.toggle(style),
     link: (url) => void editor.makeLink(url),
-    showImage({ id, name }, content) {
-      if (!imageUrls.has(id)) imageUrls.set(id, URL.createObjectURL(content));
-      editor.insertImage(imageUrls.get(id) ?? "", { "data-cid": id, alt: name.replace(/[<>]/g, "") });
+    showImage({ id, name }, content, source) {
+      const place = editor.placeOf(source);
+      place?.removeAttribute("data-upload");
+      place?.setAttribute("data-cid", id);
+      // A picture whose place the user has deleted stays deleted.
+      if (!editor.places.has(source)) editor.insertImage("data:,", { "data-cid": id, alt: name.replace(/[<>]/g, "") });
+      showStoredImage(id, content);
     },
   };
 }
 
 /** @param {import("./field.js").FieldProps} props */
-export function MailField({ handle, value, placeholder, aria, onChange }) {
+export function MailField({ handle, value, placeholder, aria, onChange, onFiles }) {
+  const losses = useLosses(value);
   const root = useRef(/** @type {HTMLElement | null} */ (null));
   const state = useRef({
     editor: /** @type {Editor | undefined} */ (undefined),
@@ -157,10 +224,30 @@ export function MailField({ handle, value, placeholder, aria, onChange }) {
   useLayoutEffect(() => {
     const { editor } = state;
     if (!editor || value === state.value) return;
+    editor.places.clear();
     editor.setHTML(value).moveCursorToEnd();
     Object.assign(state, { value, shown: editor.draft() });
   });
-  return html`<div class="mail-field" data-placeholder=${value ? undefined : placeholder}>
-    <div ref=${root} class="composer-text" role="textbox" aria-multiline="true" tabindex="0" dir="auto" ...${aria} />
-  </div>`;
+  /** Reads a paste or a drop. The editor then chooses the place, and inserts it. @param {DataTransfer | null} data @param {boolean} isDrop */
+  function receive(data, isDrop) {
+    const { editor } = state;
+    if (!editor || !data) return;
+    editor.pendingInsertion = undefined;
+    // The composer or the form around the editor adds the files.
+    if (isDrop ? data.files.length > 0 : hasOnlyFiles(data)) editor.pendingInsertion = () => {};
+    else if (data.types.includes("text/html") && !editor._dragRange) {
+      const pasted = readTransfer(data, copiedImage);
+      editor.pendingInsertion = () => {
+        void editor.insertPasted(pasted, onFiles);
+        if (pasted.files.length > 0) void onFiles?.(pasted.files, false);
+        losses.show(pasted.losses);
+      };
+    }
+  }
+  return html`<div class="mail-field formatted" data-placeholder=${value ? undefined : placeholder}
+      onPasteCapture=${(/** @type {ClipboardEvent} */ event) => receive(event.clipboardData, false)}
+      onDropCapture=${(/** @type {DragEvent} */ event) => receive(event.dataTransfer, true)}>
+      <div ref=${root} class="composer-text" role="textbox" aria-multiline="true" tabindex="0" dir="auto" ...${aria} />
+    </div>
+    ${losses.notice}`;
 }

@@ -1,9 +1,17 @@
 // The composer's plain text field, and what it shares with the mail editor.
 
-import { html, useRef } from "../../lib/preact.js";
+import { icon } from "../../components/icon.js";
+import { toast } from "../../components/toast.js";
+import { useChange } from "../../lib/hooks.js";
+import { html, useRef, useState } from "../../lib/preact.js";
+import { t } from "../messages.js";
+import { toChatText } from "./chat-text.js";
 import { VARIABLE, triggerAt } from "./completion.js";
+import { hasOnlyFiles, readTransfer } from "./paste.js";
 
 /** @typedef {import("./completion.js").Trigger} Trigger */
+/** @typedef {import("./paste.js").Loss} Loss */
+/** Adds files to the message, and resolves once each is stored or refused. @typedef {(files: import("./uploads.js").Source[], isInline: boolean) => Promise<unknown>} OnFiles */
 /** @typedef {"bold" | "italic" | "code" | "bullets" | "numbers"} Style */
 
 /**
@@ -14,7 +22,8 @@ import { VARIABLE, triggerAt } from "./completion.js";
  * @property {() => string | undefined} selectVariable Selects and returns the first variable that has no value.
  * @property {(style: Style) => void} toggle
  * @property {(url: string) => void} [link]
- * @property {(file: api.Attachment, content: Blob) => void} [showImage]
+ * @property {(pasted: import("./paste.js").Pasted, replaced?: Trigger, onFiles?: OnFiles) => void} [insertFormatted]
+ * @property {(file: api.Attachment, content: Blob, source: import("./uploads.js").Source) => void} [showImage]
  */
 
 /**
@@ -24,13 +33,70 @@ import { VARIABLE, triggerAt } from "./completion.js";
  * @property {string} placeholder
  * @property {Record<string, string | undefined>} aria
  * @property {(text: string, html: string, trigger: Trigger | undefined) => void} onChange
+ * @property {OnFiles} [onFiles] Gets the pictures and the files that are pasted with a text.
  */
 
 /** @type {Partial<Record<Style, string>>} */
 const MARKS = { bold: "**", italic: "_", code: "`" };
 
+/** @param {Set<Loss>} losses */
+const lossText = (losses) => [...losses].map((loss) => t(`pasteLoss-${loss}`)).join(" ");
+
+/** Says what pasting has left out, until the user dismisses that or the text is gone. @param {string} value */
+export function useLosses(value) {
+  const [losses, setLosses] = useState(/** @type {Set<Loss>} */ (new Set()));
+  const clear = () => setLosses(new Set());
+  useChange(value, () => value || clear());
+  const notice = html`<div class="paste-notice">
+    ${
+      losses.size > 0 &&
+      html`<div class="banner warn sm">
+        ${icon("circle-alert")}<p class="grow wrap" role="status">${lossText(losses)}</p>
+        <button type="button" class="btn small square ghost" aria-label=${t("dismiss")} onClick=${clear}>${icon("x")}</button>
+      </div>`
+    }
+  </div>`;
+  return { notice, show: (/** @type {Set<Loss>} */ added) => setLosses((old) => new Set([...old, ...added])) };
+}
+
+/**
+ * Pastes or drops formatted text into a `textarea` with chat formatting, and returns what that leaves out.
+ * @param {ClipboardEvent | DragEvent} event @param {OnFiles} [onFiles] @returns {Set<Loss>}
+ */
+function receiveFormatted(event, onFiles) {
+  const isDrop = event instanceof DragEvent;
+  const data = isDrop ? event.dataTransfer : event.clipboardData;
+  if (!data?.types.includes("text/html") || (isDrop ? data.files.length > 0 : hasOnlyFiles(data))) return new Set();
+  const { root, pictures, files, losses } = readTransfer(data);
+  if (root.querySelector("u")) losses.add("underline");
+  // The browser's own text is better if there is nothing to add to it, as for source code.
+  const isPlain =
+    !root.querySelector(":not(div, p, br, pre, u)") && !losses.has("hidden") && data.getData("text/plain");
+  if (!isPlain) {
+    event.preventDefault();
+    /** @type {HTMLElement} */ (event.currentTarget).focus();
+    // Unlike a change of the value, this can be undone.
+    document.execCommand("insertText", false, toChatText(root));
+  }
+  const added = [...pictures, ...files];
+  if (added.length > 0 && onFiles) void onFiles(added, false);
+  else if (added.length > 0) losses.add("embedded");
+  return losses;
+}
+
+/** @param {ClipboardEvent | DragEvent} event */
+function receiveInForm(event) {
+  const losses = receiveFormatted(event);
+  if (losses.size > 0) toast(lossText(losses), "bad");
+}
+
+/** The attributes with which a form's `textarea` for a message keeps the meaning of what is pasted. */
+export const MESSAGE_PASTING = { onPaste: receiveInForm, onDrop: receiveInForm };
+
 /** @param {FieldProps} props */
-export function TextField({ handle, value, placeholder, aria, onChange }) {
+export function TextField({ handle, value, placeholder, aria, onChange, onFiles }) {
+  const losses = useLosses(value);
+  const receive = (/** @type {ClipboardEvent | DragEvent} */ event) => losses.show(receiveFormatted(event, onFiles));
   const element = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const area = () => /** @type {HTMLTextAreaElement} */ (element.current);
   const report = () => onChange(area().value, "", triggerAt(area().value, area().selectionStart));
@@ -62,5 +128,7 @@ export function TextField({ handle, value, placeholder, aria, onChange }) {
       report();
     },
   };
-  return html`<textarea ref=${element} class="composer-text" dir="auto" value=${value} placeholder=${placeholder} ...${aria} onInput=${report} />`;
+  return html`<textarea ref=${element} class="composer-text" dir="auto" value=${value} placeholder=${placeholder} ...${aria} onInput=${report}
+      onPaste=${receive} onDrop=${receive} />
+    ${losses.notice}`;
 }

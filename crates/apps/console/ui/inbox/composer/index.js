@@ -2,42 +2,48 @@
 // never publishes a note.
 
 import { setPresence } from "../../app/changes.js";
+import { useTypingTarget } from "../../app/shortcuts.js";
 import { useSuggestedReply } from "../../assist/drafts.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
-import { MessageText } from "../../components/text.js";
 import { isImage } from "../../lib/attachments.js";
 import { isSendKey, useAction } from "../../lib/hooks.js";
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
-import { appendToReply, focusRequest } from "../agent/actions.js";
+import { shortcutOf } from "../../lib/keys.js";
+import { html, useEffect, useRef, useState } from "../../lib/preact.js";
+import { appendToReply } from "../agent/actions.js";
 import { indicate } from "../agent/session.js";
 import { isOpen, stageOf } from "../agent/work.js";
-import { signature } from "../catalog.js";
 import { ReplyLimits } from "../delivery.js";
 import { usesTouch } from "../list/pointer.js";
 import { MacroMenu } from "../macros.js";
 import { t } from "../messages.js";
 import { NEW_MAIL } from "../paths.js";
-import { draftKey, hasDraft, saved, setDraft, setEnvelope } from "../saved.js";
+import { hasDraft, saved, setDraft } from "../saved.js";
+import { UnseenNotice, hasUnseen, mayPassUnseen } from "../seen.js";
 import { useActions } from "../shortcuts.js";
 import { askForSnooze } from "../ticket/dialogs.js";
 import { t as tickets } from "../ticket/messages.js";
 import { t as phone } from "../voice/messages.js";
 import { isPhoneItem } from "../voice/softphone.js";
 import { isOnCall } from "../voice/store.js";
+import { AudienceNotice, askAboutRoute, currentEnvelope, useAudience } from "./audience.js";
 import { isOvertaken, useReplyStart } from "./crossing.js";
 import { DraftFiles, useDroppedFiles } from "./draft-files.js";
 import { MailField } from "./editor.js";
-import { EnvelopeFields, currentEnvelope } from "./envelope.js";
+import { EnvelopeFields } from "./envelope.js";
 import { TextField } from "./field.js";
 import { isWrittenMail, textToHtml } from "./mail.js";
+import { useMode } from "./mode.js";
 import { refusalOf, setRefusal } from "./outbox.js";
+import { hasOnlyFiles } from "./paste.js";
 import { SendButton, WAYS, mailWay } from "./send-button.js";
 import { fileStore, obstacleOf, sendDraft, sendResolution } from "./send.js";
+import { SignaturePreview } from "./signature.js";
 import { useCompletion } from "./suggestions.js";
+import { SyncNotice } from "./sync.js";
 import { Tools } from "./tools.js";
-import { attach } from "./uploads.js";
+import { attach, problemsOf, uploadsOf } from "./uploads.js";
 
 /** How the customer reads a reply. In a chat, Enter sends. `text` is a ticket without a channel. @typedef {"chat" | "mail" | "text"} Medium */
 /** @typedef {import("../saved.js").Mode} Mode */
@@ -45,6 +51,7 @@ import { attach } from "./uploads.js";
 /** @typedef {import("./send.js").Draft} Draft */
 /** @typedef {import("./send-button.js").Way} Way */
 /** @typedef {import("./tools.js").HandleRef} HandleRef */
+/** What the user has said in dialogs. `hasAgreed` is about what has crossed the reply. @typedef {{hasAgreed?: boolean, snoozedUntilWallMs?: number}} Answers */
 
 /** How often the customer is notified that the agent is still typing, and the pause after which that ends. */
 const TYPING_MS = 3_000;
@@ -83,44 +90,16 @@ function variablesOf({ ticket, work }) {
   return { customerDisplayName: customerName, conversationId: ticketId, attributes: [] };
 }
 
-/** Tracks whether a reply or a note is written, and moves the focus into the text on request. @param {Item} item @param {boolean} canReply @param {HandleRef} handle */
-function useMode({ id, ticket, page }, canReply, handle) {
-  const startsAsNote = ticket?.problem || (hasDraft(id, "note") && !hasDraft(id, "reply"));
-  const [wanted, setWanted] = useState(/** @type {Mode} */ (refusalOf(id)?.mode ?? (startsAsNote ? "note" : "reply")));
-  const [focusCount, setFocusCount] = useState(0);
-  /** @param {Mode} next */
-  function switchTo(next) {
-    setWanted(next);
-    setFocusCount((count) => count + 1);
-  }
-  /** Changing the kind of mail returns to its proposed recipients. @param {"reply" | "replyAll" | "forward"} kind @param {number} [sequence] */
-  function write(kind, sequence = page?.entries.findLast(isWrittenMail)?.sequence) {
-    const before = currentEnvelope({ id, page });
-    const forwarded = kind === "forward" ? sequence : 0;
-    if (kind !== before.kind || forwarded !== before.sequence) setEnvelope(id, { kind, sequence: forwarded });
-    switchTo("reply");
-  }
-  useLayoutEffect(() => void (focusCount > 0 && handle.current?.focus()), [focusCount]);
-  useLayoutEffect(() => {
-    const request = focusRequest.value;
-    if (!request || (draftKey(request.id) !== draftKey(id) && request.id !== ticket?.ticketId)) return;
-    focusRequest.value = undefined;
-    if (request.mode === "forward") write("forward", request.sequence);
-    else switchTo(request.mode ?? wanted);
-  }, [focusRequest.value]);
-  return { mode: canReply ? wanted : /** @type {Mode} */ ("note"), switchTo, write };
-}
-
 /** @param {{item: Item, medium: Medium, canReply: boolean, modes: ReturnType<typeof useMode>}} props */
 function Modes({ item, medium, canReply, modes: { mode, switchTo, write } }) {
   const envelope = canReply && medium === "mail" ? currentEnvelope(item) : undefined;
   const mayForward = !!envelope && !!item.page?.entries.some(isWrittenMail);
-  const reply = () =>
-    envelope?.kind === "forward" ? write(envelope.hasCopies ? "replyAll" : "reply") : switchTo("reply");
+  const hasCopies = !!envelope?.answers.cc.length;
+  const reply = () => (envelope?.kind === "forward" ? write(hasCopies ? "replyAll" : "reply") : switchTo("reply"));
   useActions([
-    canReply && { label: t("keyReply"), key: "r", onSelect: reply },
-    mayForward && { label: t("forward"), key: "f", onSelect: () => write("forward") },
-    { label: t("keyNote"), key: "n", onSelect: () => switchTo("note") },
+    canReply && { label: t("keyReply"), key: "reply", onSelect: reply },
+    mayForward && { label: t("forward"), key: "forward", onSelect: () => write("forward") },
+    { label: t("keyNote"), key: "note", onSelect: () => switchTo("note") },
   ]);
   /** @param {boolean} isPressed @param {import("../../components/icon.js").IconName} name @param {string} label @param {() => void} onClick */
   const button = (isPressed, name, label, onClick) =>
@@ -131,7 +110,7 @@ function Modes({ item, medium, canReply, modes: { mode, switchTo, write } }) {
   return html`<div class="segments">
     ${canReply && !envelope && button(mode === "reply", "reply", replyName(item), reply)}
     ${envelope && mailButton("reply", "reply")}
-    ${envelope && (envelope.hasCopies || envelope.kind === "replyAll") && mailButton("replyAll", "reply-all")}
+    ${envelope && (hasCopies || envelope.kind === "replyAll") && mailButton("replyAll", "reply-all")}
     ${mayForward && mailButton("forward", "forward")}
     ${button(mode === "note", "lock", noteName(item), () => switchTo("note"))}
   </div>`;
@@ -161,8 +140,29 @@ function useSending(draft, handle, onSent) {
   const action = useAction();
   useReplyStart(item);
   const refuse = (/** @type {string} */ text) => setRefusal(item.id, { mode, text });
-  /** @param {Way} way */
-  function send(way) {
+  // A dialog sends later, when the thread may have changed.
+  const latest = useRef({ draft, send });
+  latest.current = { draft, send };
+  /** Checks everything again after a dialog. If replying has become impossible, the note must not go instead. @param {Way} way @param {Answers} answers */
+  function resume(way, answers) {
+    if (latest.current.draft.mode === mode) latest.current.send(way, answers);
+  }
+  /** Returns true if the reply must wait for an answer. @param {Way} way @param {Answers} answers */
+  function asksFirst(way, answers) {
+    const onAgree = () => resume(way, { ...answers, hasAgreed: true });
+    if (hasUnseen(item.id)) {
+      void mayPassUnseen(item.id, t("sendAnyway")).then((isAgreed) => isAgreed && onAgree());
+      return true;
+    }
+    const isForward = isMail && currentEnvelope(item).kind === "forward";
+    if (!answers.hasAgreed && !isForward && !refusalOf(item.id)?.isCollision && isOvertaken(item)) {
+      setRefusal(item.id, { mode, text: t("notSent", { reason: common("errorAnswered") }), isCollision: true });
+      return true;
+    }
+    return askAboutRoute(item, onAgree);
+  }
+  /** @param {Way} way @param {Answers} answers */
+  function send(way, answers = {}) {
     // This also takes over an address that is still being typed.
     handle.current?.focus();
     const isForward = isMail && currentEnvelope(item).kind === "forward";
@@ -174,14 +174,13 @@ function useSending(draft, handle, onSent) {
     const { ticket } = item;
     if (ticket?.problem && mode === "reply")
       return void action.run(() => sendResolution(draft, ticket).catch((error) => refuse(errorText(error))));
-    if (mode === "reply" && !isForward && !refusalOf(item.id)?.isCollision && isOvertaken(item))
-      return setRefusal(item.id, { mode, text: t("notSent", { reason: common("errorAnswered") }), isCollision: true });
-    const { status } = WAYS[way];
+    if (mode === "reply" && asksFirst(way, answers)) return;
+    const { snoozedUntilWallMs } = answers;
+    if (way === "sendAndSnooze" && !snoozedUntilWallMs)
+      return askForSnooze(async (untilMs) => resume(way, { ...answers, snoozedUntilWallMs: untilMs }));
     onSent();
-    if (way === "sendAndSnooze")
-      return askForSnooze(async (snoozedUntilWallMs) => sendDraft(draft, { status, snoozedUntilWallMs }));
-    if (isMail && !isForward && item.id !== NEW_MAIL) mailWay.value = way;
-    sendDraft(draft, { status });
+    if (isMail && !isForward && item.id !== NEW_MAIL && !snoozedUntilWallMs) mailWay.value = way;
+    sendDraft(draft, { status: WAYS[way].status, snoozedUntilWallMs });
   }
   return { ...waysOf(draft), send, isBusy: action.busy };
 }
@@ -197,26 +196,25 @@ function useFiles(draft, handle) {
     [],
   );
   /** @type {import("./uploads.js").Inline} */
-  function inline(stored, content) {
+  function inline(stored, content, source) {
     const show = isShown.current && isImage(stored) && handle.current?.showImage;
-    if (show) show(stored, content);
+    if (show) show(stored, content, source);
     return !!show;
   }
-  /** @param {File[]} files */
-  function add(files, isInline = false) {
+  /** @param {import("./uploads.js").Source[]} files */
+  async function add(files, isInline = false) {
+    handle.current?.focus();
     const store = item.ticket?.problem ? t("noFilesInProblems") : fileStore(draft);
     if (typeof store === "string") setRefusal(item.id, { mode, text: store });
-    else attach(item.id, mode, files, store, isInline ? inline : undefined);
-    handle.current?.focus();
+    else await attach(item.id, mode, files, store, isInline ? inline : undefined);
   }
   /** @param {ClipboardEvent} event */
   function onPaste(event) {
     const data = event.clipboardData;
-    // Office programs copy text together with a picture of it.
-    if (!data?.files.length || (data.types.includes("text/html") && data.getData("text/plain"))) return;
+    if (!data || !hasOnlyFiles(data)) return;
     event.preventDefault();
     event.stopPropagation();
-    add([...data.files], isMail);
+    void add([...data.files], isMail);
   }
   return { add, onPaste, isDragging: useDroppedFiles(add) };
 }
@@ -232,30 +230,53 @@ function placeholderOf({ item, mode, isMail }, medium) {
   return usesTouch() ? tickets("replyPlaceholder") : t("replyPlaceholder");
 }
 
+/** Moves the focus out of the text. An empty composer becomes one line again. @param {ReturnType<typeof useMode>} modes */
+function leaveText(modes) {
+  modes.rest();
+  /** @type {HTMLElement | null} */ (
+    document.querySelector(".inbox .thread [role=log], .inbox .new-mail .bar button")
+  )?.focus();
+}
+
+/** Returns true if the composer has something to show besides an empty line. @param {Draft} draft */
+function hasContent({ item, mode, isMail }) {
+  const { id, work } = item;
+  const isAlwaysOpen = id === NEW_MAIL || (isPhoneItem(item) && isOpen(work));
+  const hasFiles = uploadsOf(id, mode).length + problemsOf(id).length > 0;
+  const isAddressed = isMail && !!saved(id, "envelope")?.isChosen;
+  return isAlwaysOpen || hasDraft(id, mode) || hasFiles || isAddressed || !!refusalOf(id);
+}
+
 /** @param {{item: Item, medium: Medium, canReply: boolean, delivery?: channels.GetDeliveryResponse, isConsulting?: boolean}} props */
 export function Composer({ item, medium, canReply, delivery, isConsulting }) {
   const { id, work } = item;
   const handle = useRef(/** @type {import("./field.js").Handle | undefined} */ (undefined));
   const [isLarge, setLarge] = useState(false);
-  const modes = useMode(item, canReply, handle);
+  const modes = useMode(item, medium, canReply, handle);
   const { mode } = modes;
   const isNote = mode === "note";
   const isMail = medium === "mail" && !isNote;
   const draft = { item, mode, isMail, isConsulting };
-  const completion = useCompletion(variablesOf(item), isNote, handle);
   const typing = useTypingIndicator(draft);
   const files = useFiles(draft, handle);
+  const completion = useCompletion(variablesOf(item), isNote, handle, files.add);
   const sending = useSending(draft, handle, () => {
     completion.show();
     typing.reportSent();
+    if (isMail) modes.rest();
   });
+  useAudience(item, medium === "mail", isMail && modes.isUsed);
+  useTypingTarget(handle);
   const assisted = work ? (isOpen(work) && canReply ? work.id : "") : canReply ? (item.ticket?.ticketId ?? "") : "";
-  const suggested = useSuggestedReply(assisted, saved(id, "reply"), (text) => appendToReply(id, text));
+  const suggested = useSuggestedReply(assisted, isNote ? undefined : saved(id, "reply"), (text) =>
+    appendToReply(id, text),
+  );
   const text = saved(id, mode);
   const refusal = refusalOf(id);
 
   /** @type {import("./field.js").FieldProps["onChange"]} */
   function onChange(typed, markup, trigger) {
+    modes.use();
     setDraft(id, mode, typed, markup);
     completion.show(trigger);
     typing.report(typed !== "");
@@ -264,22 +285,25 @@ export function Composer({ item, medium, canReply, delivery, isConsulting }) {
   function onKeyDown(event) {
     if (event.isComposing || event.keyCode === 229) return;
     const hasModifier = (event.ctrlKey || event.metaKey) && !event.altKey;
-    const style = hasModifier && !event.shiftKey && /** @type {const} */ ({ b: "bold", i: "italic" })[event.key];
+    const shortcut = shortcutOf(event);
     if (completion.takeKey(event)) return event.preventDefault();
-    if (event.key === "Escape")
-      /** @type {HTMLElement | null} */ (
-        document.querySelector(".inbox .thread [role=log], .inbox .new-mail .bar button")
-      )?.focus();
+    if (event.key === "Escape") leaveText(modes);
     else if (isSendKey(event) && (hasModifier || (medium === "chat" && !usesTouch()))) sending.send(sending.main);
-    else if (style) handle.current?.toggle(style);
+    else if (shortcut === "bold" || shortcut === "italic") handle.current?.toggle(shortcut);
     else return;
     event.preventDefault();
   }
   /** A sign counts only at the start of a word. @param {string} sign */
   const insertSign = (sign) => handle.current?.insert(text.trim() && !/\s$/.test(text) ? ` ${sign}` : sign);
   const closeList = () => completion.show();
+  function onClick() {
+    closeList();
+    modes.use();
+  }
+  const isIdle = !modes.isUsed && !hasContent(draft);
+  const size = isIdle ? "is-idle" : isLarge && isMail ? "is-large" : "";
 
-  return html`<div class="composer ${mode} ${isPhoneItem(item) ? "is-call" : ""} ${isMail ? "is-mail" : ""} ${isLarge && isMail ? "is-large" : ""}">
+  return html`<div class="composer ${mode} ${isPhoneItem(item) ? "is-call" : ""} ${isMail ? "is-mail" : ""} ${size}">
     ${completion.list}
     ${
       id !== NEW_MAIL &&
@@ -296,15 +320,18 @@ export function Composer({ item, medium, canReply, delivery, isConsulting }) {
       </div>`
     }
     ${isMail && html`<${EnvelopeFields} item=${item} />`}
+    ${!isNote && html`<${AudienceNotice} item=${item} isMail=${isMail} onChanged=${() => handle.current?.focus()} />`}
+    <${SyncNotice} id=${id} mode=${mode} />
     ${refusal && html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${refusal.text}</p></div>`}
-    <div class="writing" onKeyDownCapture=${onKeyDown} onPasteCapture=${files.onPaste} onClick=${closeList} onFocusOut=${closeList}>
+    <div class="writing" onKeyDownCapture=${onKeyDown} onPasteCapture=${files.onPaste} onClick=${onClick} onFocusIn=${modes.onFocus} onFocusOut=${closeList}>
       <${isMail ? MailField : TextField} handle=${handle} value=${isMail ? saved(id, "html") || textToHtml(text) : text}
-        placeholder=${placeholderOf(draft, medium)} aria=${{ "aria-label": isNote ? noteName(item) : replyName(item), ...completion.aria }} onChange=${onChange} />
-      ${isMail && signature.value && html`<p class="signature muted sm"><${MessageText} text=${signature.value} isVerbatim /></p>`}
+        placeholder=${placeholderOf(draft, medium)} aria=${{ "aria-label": isNote ? noteName(item) : replyName(item), ...completion.aria }} onChange=${onChange} onFiles=${files.add} />
+      ${isMail && html`<${SignaturePreview} account=${item.ticket?.account ?? currentEnvelope(item).account} />`}
     </div>
     ${!isNote && suggested.notice}
     <${DraftFiles} id=${id} mode=${mode} onRemoved=${() => handle.current?.focus()} />
     ${files.isDragging && html`<p class="drop-hint">${icon("paperclip")}${t("dropFiles")}</p>`}
+    <${UnseenNotice} />
     <div class="row tools">
       <${Tools} handle=${handle} isMail=${isMail} isNote=${isNote} onSign=${insertSign} onFiles=${item.ticket?.problem ? undefined : files.add} />
       ${item.ticket && html`<${MacroMenu} item=${item} ticket=${item.ticket} />`}

@@ -1,20 +1,28 @@
-// The rules for a mail that staff write: its addresses, and how its draft becomes its body.
+// The rules for a mail that staff write: how its draft becomes its body.
 
 /**
- * What the agent has chosen. Whatever is absent is proposed. `sequence` is the entry to forward, and `account` the mailbox
- * that sends a new mail.
- * @typedef {{kind?: "reply" | "replyAll" | "forward", sequence?: number, account?: string, to?: string[], cc?: string[],
- *   bcc?: string[], subject?: string}} Envelope
+ * The audience of a mail. Whatever is absent is proposed.
+ * @typedef {object} Envelope
+ * @property {"reply" | "replyAll" | "forward"} [kind]
+ * @property {number} [sequence] The entry to forward.
+ * @property {string} [account] The mailbox that sends a new mail.
+ * @property {string[]} [to]
+ * @property {string[]} [cc]
+ * @property {string[]} [bcc]
+ * @property {string} [subject]
+ * @property {{sequence: number, to: string[], cc: string[]}} [answers] The timeline's end and its proposal when the reply was begun.
+ * @property {boolean} [isChosen] The author has changed it, so it stays without a text.
+ * @property {boolean} [isMixed] Texts for different people were joined, so the author must choose again.
  */
 
-/** @param {string} text */
-export const isAddress = (text) => /^[^\s@<>,;"]+@[^\s@<>,;".]+(\.[^\s@<>,;".]+)*$/.test(text) && text.length <= 254;
-
-/** Returns the addresses in a typed or pasted list, without their names. What is no address is returned too. @param {string} text */
-export function parseAddresses(text) {
-  const items = text.replace(/"[^"]*"(?=\s*<)/g, "").split(/[,;\n，；]/);
-  const found = items.flatMap((item) => /<([^<>]*)>/.exec(item)?.[1] ?? item.split(/\s+/));
-  return [...new Set(found.map((item) => item.trim().toLowerCase()).filter(Boolean))];
+/** Returns true if two mails reach the same people in the same way. @param {Envelope | null} [one] @param {Envelope | null} [other] */
+export function isSameAudience(one, other) {
+  /** @param {Envelope | null} [envelope] */
+  function describe(envelope) {
+    const { kind, sequence, to = [], cc = [], bcc = [] } = envelope ?? {};
+    return JSON.stringify([kind === "forward" && sequence, to.toSorted(), cc.toSorted(), bcc.toSorted()]);
+  }
+  return describe(one) === describe(other);
 }
 
 /** Returns true for a mail that a person has written and not taken back. @param {tickets.TicketEntry} entry */
@@ -24,8 +32,8 @@ export function isWrittenMail({ mail, actorKind, delivery }) {
 }
 
 /** @param {string} text */
-function escapeHtml(text) {
-  return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
+export function escapeHtml(text) {
+  return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll('"', "&quot;");
 }
 
 /** Returns plain text as the editor's HTML, with one block for each line. @param {string} text */
@@ -37,9 +45,9 @@ export function textToHtml(text) {
 /** In a draft, an inline image has only the ID of its file, in `data-cid`. */
 const INLINE_IMAGE = /(<img\b[^<>]*? )data-cid="([0-9a-f]+)"/g;
 
-/** Removes the images' addresses, which are valid only in this page, from the editor's HTML. @param {string} html */
+/** Removes what is valid only in this page from the editor's HTML: the images' addresses, and those still uploading. @param {string} html */
 export function toDraftHtml(html) {
-  return html.replace(/<img\b[^<>]*>/g, (tag) => tag.replace(/ src="[^"]*"/, ""));
+  return html.replace(/<img\b[^<>]*>/g, (tag) => (tag.includes(" data-cid=") ? tag.replace(/ src="[^"]*"/, "") : ""));
 }
 
 /** Returns the IDs of the files that a draft shows as images. @param {string} html */
@@ -47,17 +55,18 @@ export function inlineImageIds(html) {
   return [...new Set([...html.matchAll(INLINE_IMAGE)].map(([, , id = ""]) => id))];
 }
 
-/** Returns the body to send for a draft. @param {string} html @param {string} signature Plain text. */
-export function toMailHtml(html, signature) {
-  return html.replace(INLINE_IMAGE, '$1src="cid:$2"') + textToHtml(signature && `\n${signature}`);
+/** Returns the body to send for a draft. The cluster adds the signature. @param {string} html */
+export function toMailHtml(html) {
+  return html.replace(INLINE_IMAGE, '$1src="cid:$2"');
 }
 
 /**
- * Renames the styles in pasted HTML, because the page's Content-Security-Policy reports each one that is parsed.
+ * Renames the styles and event handlers in pasted HTML, because the page's Content-Security-Policy reports each one that
+ * is parsed.
  * @param {string} html
  */
 export function withoutStyles(html) {
-  return html.replace(/<\/?[a-z][^<>]*>/gi, (tag) =>
-    tag.replace(/^<(\/?)style\b/i, "<$1template").replace(/(\s)style(?=\s*=)/gi, "$1data-style"),
+  return html.replace(/<\/?[a-z](?:=\s*"[^"]*"|=\s*'[^']*'|=(?!\s*["'])|[^<>=])*>/gi, (tag) =>
+    tag.replace(/^<(\/?)style\b/i, "<$1template").replace(/(\s)(style|on[a-z]+)(?=\s*=)/gi, "$1data-$2"),
   );
 }

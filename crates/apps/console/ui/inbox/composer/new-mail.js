@@ -9,8 +9,10 @@ import { NEW_MAIL, itemPath } from "../paths.js";
 import { forgetSaved, saved } from "../saved.js";
 import { Composer } from "./index.js";
 import { setRefusal, unsentIn } from "./outbox.js";
+import { useDraftSync } from "./sync.js";
 
 export function NewMail() {
+  useDraftSync({ id: NEW_MAIL });
   useEffect(() => {
     const recipient = /** @type {HTMLElement | null} */ (document.querySelector(".new-mail .addresses input"));
     if (saved(NEW_MAIL, "envelope")?.to?.length) focusRequest.value = { id: NEW_MAIL };

@@ -18,10 +18,10 @@ import { findWork, missingCells, until } from "../agent/store.js";
 import { excerpt, stageOf } from "../agent/work.js";
 import { t } from "../messages.js";
 import { NEW_MAIL, isConversationId, isOpenItem } from "../paths.js";
-import { addToDraft, draftKey, setEnvelope } from "../saved.js";
+import { draftKey, restoreDraft } from "../saved.js";
 import { changesSettled, write } from "../ticket/data.js";
 import { mentionedNames } from "./completion.js";
-import { offerUndo } from "./undo.js";
+import { offerMailUndo } from "./undo.js";
 
 /** @typedef {import("../saved.js").Mode} Mode */
 /**
@@ -33,6 +33,7 @@ import { offerUndo } from "./undo.js";
  * @property {api.Attachment[]} files They are already stored, so any site can accept the entry.
  * @property {string} [html] A mail's draft.
  * @property {import("./mail.js").Envelope} [envelope] A mail's recipients and subject.
+ * @property {import("../saved.js").Content["route"]} [route] The channel for which a reply was written.
  * @property {{conversationId?: string, ticketId?: string, language: string}} [translation] How a reply is translated before it is sent.
  * @property {string} [translated] The translation that an earlier page may already have sent.
  * @property {Int64} [ownerEpoch] Set for a conversation.
@@ -152,17 +153,18 @@ async function sendToConversation(entry, text) {
 /** Returns the ticket afterward. @param {Entry} entry @param {Input<tickets.ReplyToTicketRequest>} request */
 async function sendToTicket(entry, request) {
   const { id: ticketId, requestId, envelope } = entry;
-  const { text, attachmentIds, mail } = request;
-  if (entry.mode === "note")
-    return (
-      await write("TicketService/UpdateTicket", { requestId, ticketId, comment: { text, attachmentIds } }, PATIENT)
-    ).ticket;
+  const { text, attachmentIds, mail, fromDraft } = request;
+  if (entry.mode === "note") {
+    const note = { requestId, ticketId, comment: { text, attachmentIds }, fromDraft };
+    return (await write("TicketService/UpdateTicket", note, PATIENT)).ticket;
+  }
   // A field that is required to resolve the ticket may still be on its way.
   await changesSettled();
+  const newMail = { requestId, account: envelope?.account, text, attachmentIds, mail, fromDraft };
   const { ticket, entry: stored } = await (ticketId === NEW_MAIL
-    ? write("TicketService/SendNewMail", { requestId, account: envelope?.account, text, attachmentIds, mail }, PATIENT)
+    ? write("TicketService/SendNewMail", newMail, PATIENT)
     : write("TicketService/ReplyToTicket", { ...request, requestId, ticketId }, PATIENT));
-  if (ticket && stored) offerUndo(ticket.ticketId, stored, entry);
+  if (ticket && stored) offerMailUndo(ticket.ticketId, stored, entry, !!request?.status);
   return ticket;
 }
 
@@ -192,7 +194,7 @@ function refusalText({ id, request }, error) {
  * @param {Entry} refused @param {ApiError} error
  */
 function giveBack(refused, error) {
-  const { id, mode, envelope } = refused;
+  const { id, mode } = refused;
   const returned = id === NEW_MAIL ? [refused] : unconfirmed(id).filter((entry) => entry.mode === mode);
   for (const entry of returned) save(prefix() + entry.requestId, undefined);
   const missing = returned.filter((entry) => !isInTranscript(entry));
@@ -200,8 +202,7 @@ function giveBack(refused, error) {
   batch(() => {
     entries.value = entries.value.filter((entry) => !returned.includes(entry));
     if (missing.length === 0) return;
-    for (const entry of missing.toReversed()) addToDraft(id, mode, entry, "before");
-    if (envelope) setEnvelope(id, envelope);
+    for (const entry of missing.toReversed()) restoreDraft(id, mode, entry);
     setRefusal(id, { mode, text, isCollision: error.reason === "ALREADY_ANSWERED" });
     const words = missing.flatMap((entry) => [entry.text, ...entry.files.map(({ name }) => name)]);
     if (!isOpenItem(id) || (isConversationId(id) && !findWork(id)))

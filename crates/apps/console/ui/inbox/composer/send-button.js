@@ -2,6 +2,7 @@
 
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
+import { ariaKeys, keyNames } from "../../lib/keys.js";
 import { html } from "../../lib/preact.js";
 import { storedSignal } from "../../lib/storage.js";
 import { t } from "../messages.js";
@@ -32,9 +33,9 @@ export function SendButton({ main, ways, label = t(main), sendsOnEnter, isBusy, 
     onSelect: () => onSend(way),
   }));
   return html`<div class="split-button end">
-    <button type="button" class="btn primary" aria-busy=${isBusy} aria-keyshortcuts=${sendsOnEnter ? "Enter" : "Control+Enter"}
+    <button type="button" class="btn primary" aria-busy=${isBusy} aria-keyshortcuts=${sendsOnEnter ? "Enter" : ariaKeys("send")}
       onClick=${() => onSend(main)}>
-      ${label}${sendsOnEnter ? icon("send-horizontal") : html`<kbd aria-hidden="true">Ctrl Enter</kbd>`}
+      ${label}${sendsOnEnter ? icon("send-horizontal") : html`<kbd aria-hidden="true">${keyNames("send")}</kbd>`}
     </button>
     ${ways.length > 0 && html`<${Menu} class="btn primary square" label=${t("otherWays")} items=${items}>${icon("chevron-up")}<//>`}
   </div>`;

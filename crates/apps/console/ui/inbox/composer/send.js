@@ -1,25 +1,25 @@
 // Where a draft and its files go: into the agent's own live chat, which needs no ticket, or into the ticket.
 
 import { navigate } from "../../app/router.js";
-import { me } from "../../app/session.js";
 import { toast, toastError } from "../../components/toast.js";
+import { isAddress } from "../../lib/addresses.js";
 import { uploadAttachment } from "../../lib/attachments.js";
 import { newId } from "../../lib/connection.js";
 import { withMentionHandles } from "../../lib/names.js";
 import { batch } from "../../lib/preact.js";
 import { uploadTicketFile } from "../../lib/ticket-files.js";
 import { isOpen } from "../agent/work.js";
-import { signature } from "../catalog.js";
 import { t } from "../messages.js";
 import { NEW_MAIL, isOpenItem, itemPath } from "../paths.js";
-import { draftFiles, saved, setDraft, setDraftFiles, setEnvelope } from "../saved.js";
+import { discardDraft, draftFiles, hasDraft, saved } from "../saved.js";
 import { leave, setStatus, streamSequence } from "../ticket/actions.js";
 import { changeTicket } from "../ticket/data.js";
 import { t as tickets } from "../ticket/messages.js";
+import { currentEnvelope, isOutdated } from "./audience.js";
 import { asRead, hasCustomerCrossed } from "./crossing.js";
-import { currentEnvelope } from "./envelope.js";
-import { inlineImageIds, isAddress, textToHtml, toMailHtml } from "./mail.js";
+import { inlineImageIds, textToHtml, toMailHtml } from "./mail.js";
 import { enqueue, setRefusal, toConversation, translationIn } from "./outbox.js";
+import { markSent } from "./sync.js";
 import { dismissProblems, problemsOf, uploadsOf } from "./uploads.js";
 
 /** @typedef {import("./outbox.js").Entry} Entry */
@@ -77,9 +77,7 @@ export function obstacleOf(draft) {
 /** @param {Draft} draft */
 function clearDraft({ item: { id }, mode }) {
   batch(() => {
-    setDraft(id, mode, "");
-    setDraftFiles(id, mode, []);
-    if (mode === "reply") setEnvelope(id, null);
+    discardDraft(id, mode);
     dismissProblems(problemsOf(id));
     setRefusal(id);
   });
@@ -87,13 +85,16 @@ function clearDraft({ item: { id }, mode }) {
 
 /** Adds a mail's recipients and formatting to an entry. @param {Entry} entry @param {Draft} draft @returns {Entry} */
 function asMail(entry, { item }) {
-  const { kind, sequence, account, to, cc, bcc, subject } = currentEnvelope(item);
+  const envelope = currentEnvelope(item);
+  const { kind, sequence, to, cc, bcc, subject, answers } = envelope;
   const html = saved(item.id, "html") || textToHtml(entry.text);
   const attachmentIds = [...new Set([...entry.files.map(({ id }) => id), ...inlineImageIds(html)])];
-  // A translation has no formatting, and the cluster adds the signature to it.
-  const body = entry.translation ? "" : toMailHtml(html, signature.value ?? me().displayName);
-  const mail = { to, cc, bcc, subject: subject.trim(), html: body, forwardSequence: kind === "forward" ? sequence : 0 };
-  const envelope = { kind, sequence, account, to, cc, bcc, subject };
+  // A translation has only the formatting of a chat.
+  const body = entry.translation ? "" : toMailHtml(html);
+  const forwardSequence = kind === "forward" ? sequence : 0;
+  // A later mail with the same people is answered too.
+  const answeredSequence = isOutdated(item) ? answers.sequence : 0;
+  const mail = { to, cc, bcc, subject: subject.trim(), html: body, forwardSequence, answeredSequence };
   return { ...entry, html, envelope, request: { ...entry.request, text: "", attachmentIds, mail } };
 }
 
@@ -123,22 +124,26 @@ export function sendDraft(draft, { status, snoozedUntilWallMs }) {
       };
   } else {
     const seen = { seenSequence: read.ticket?.lastSequence, seenConversationSequence: streamSequence(read) };
-    const request = { text, attachmentIds: files.map((file) => file.id), status, snoozedUntilWallMs, ...seen };
+    const attachmentIds = files.map((file) => file.id);
+    const request = { text, attachmentIds, status, snoozedUntilWallMs, fromDraft: true, ...seen };
     const isTranslatable = mode === "reply" && text && !isForward;
     const translation = isTranslatable ? translationIn(work?.id ?? ticket?.ticketId ?? id) : undefined;
     entry = { id: ticket?.ticketId ?? id, requestId, mode, text, files, translation, request };
-    if (status) entry.onSent = (updated) => leave(item, updated);
+    if (status) entry.onSent = (updated) => leave(item, updated, isMail);
     if (id === NEW_MAIL)
       entry.onSent = (created) =>
-        void (isOpenItem(id) && !saved(id, "replyId") && navigate(itemPath(created?.ticketId)));
+        void (isOpenItem(id) && !hasDraft(id, mode) && !saved(id, "envelope") && navigate(itemPath(created?.ticketId)));
   }
+  if (mode === "reply") entry.route = saved(id, "route");
   enqueue(isMail ? asMail(entry, draft) : entry);
   clearDraft(draft);
+  markSent(id, mode, requestId, !!entry.request);
 }
 
 /** Resolves a problem, and sends the draft to the customers of its tickets. @param {Draft} draft @param {tickets.Ticket} problem */
 export async function sendResolution(draft, problem) {
   const comment = { text: saved(draft.item.id, "reply").trim(), public: true };
-  await changeTicket(problem, { status: "TICKET_STATUS_RESOLVED" }, { comment });
+  leave(draft.item, await changeTicket(problem, { status: "TICKET_STATUS_RESOLVED" }, { comment }));
   clearDraft(draft);
+  markSent(draft.item.id, "reply", "", false);
 }

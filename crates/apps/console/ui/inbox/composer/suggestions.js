@@ -1,28 +1,31 @@
 // The list above the composer that completes `/` to a canned reply and `@` to a colleague.
 
 import { me } from "../../app/session.js";
-import { plain } from "../../components/text.js";
+import { plain, stripFormatting } from "../../components/text.js";
 import { connection, sleep } from "../../lib/connection.js";
 import { isSendKey, useQuery } from "../../lib/hooks.js";
 import { mentionOf, siteName, teamName } from "../../lib/names.js";
 import { html, useId, useState } from "../../lib/preact.js";
 import { cannedReplies } from "../catalog.js";
+import { insertCannedReply } from "./canned.js";
 import { fillVariables, matchReplies } from "./completion.js";
 import { t } from "../messages.js";
 import { agent } from "../agent/store.js";
 import { excerpt } from "../agent/work.js";
 
-/** `text` replaces the word at the caret. @typedef {{title: string, detail: string, tag?: string, text: string}} Suggestion */
+/** `reply`, or else `text`, replaces the word at the caret. @typedef {{title: string, detail: string, tag?: string, text: string, reply?: desk.CannedReply}} Suggestion */
 
 const SUGGESTIONS_MAX = 6;
 /** How long typing must pause before the directory is searched. */
 export const SEARCH_DELAY_MS = 120;
 
+const ownName = () => agent.value?.displayName || me().displayName;
+
 /**
  * @param {import("./completion.js").Trigger | undefined} trigger @param {import("./completion.js").Variables} variables
- * @returns {Suggestion[] | undefined} Undefined while they load.
+ * @param {boolean} acceptsFiles @returns {Suggestion[] | undefined} Undefined while they load.
  */
-function useSuggestions(trigger, variables) {
+function useSuggestions(trigger, variables, acceptsFiles) {
   const query = trigger?.sign === "@" ? trigger.query : undefined;
   const directory = useQuery(
     async (signal) => {
@@ -42,14 +45,16 @@ function useSuggestions(trigger, variables) {
     }));
   }
   return matchReplies(cannedReplies.value, trigger.query)
+    .filter(({ files }) => acceptsFiles || files.length === 0)
     .slice(0, SUGGESTIONS_MAX)
     .map((reply) => {
-      const text = fillVariables(reply.text, variables, agent.value?.displayName || me().displayName);
+      const text = fillVariables(reply.text, variables, ownName());
       return {
         title: `/${reply.shortcut}`,
-        detail: excerpt(text, 120),
+        detail: excerpt([stripFormatting(text), ...reply.files.map(({ name }) => `[${name}]`)].join(" "), 120),
         tag: reply.shared ? undefined : t("personal"),
         text,
+        reply,
       };
     });
 }
@@ -82,12 +87,13 @@ function Suggestions({ id, label, suggestions, active, onChoose }) {
 /**
  * Completes `/` to a canned reply, and in a note `@` to a colleague.
  * @param {import("./completion.js").Variables} variables @param {boolean} isNote @param {import("./tools.js").HandleRef} handle
+ * @param {import("./field.js").OnFiles} [onFiles] Without it, the replies that have files are not offered.
  */
-export function useCompletion(variables, isNote, handle) {
+export function useCompletion(variables, isNote, handle, onFiles) {
   const listId = useId();
   const [trigger, setTrigger] = useState(/** @type {import("./completion.js").Trigger | undefined} */ (undefined));
   const [highlighted, setHighlighted] = useState(0);
-  const suggestions = useSuggestions(trigger, variables);
+  const suggestions = useSuggestions(trigger, variables, !!onFiles);
   const count = suggestions?.length ?? 0;
   const active = Math.min(highlighted, count - 1);
   /** @param {typeof trigger} [found] */
@@ -96,8 +102,12 @@ export function useCompletion(variables, isNote, handle) {
     setHighlighted(0);
   }
   /** @param {Suggestion} suggestion */
-  function choose({ text }) {
-    handle.current?.insert(text, trigger);
+  function choose({ text, reply }) {
+    const field = handle.current;
+    /** @param {string} written @param {(value: string) => string} [encode] */
+    const fill = (written, encode) => fillVariables(written, variables, ownName(), encode);
+    if (field && reply) insertCannedReply(reply, fill, { field, trigger, onFiles });
+    else field?.insert(text, trigger);
     show();
     handle.current?.selectVariable();
   }

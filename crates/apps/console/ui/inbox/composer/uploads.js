@@ -13,7 +13,8 @@ import { refusalOf, setRefusal } from "./outbox.js";
 /** @typedef {{id: string, mode: Mode, name: string, progress: import("../../lib/preact.js").Signal<number>, controller: AbortController}} Upload */
 /** @typedef {{id: string, text: string}} Problem */
 /** Stores a file where its message will go. @typedef {(file: File, options: import("../../lib/attachments.js").UploadOptions) => Promise<import("../saved.js").DraftFile>} Store */
-/** Shows a stored image in the text. Returns false if it must be attached instead. @typedef {(stored: api.Attachment, content: File) => boolean} Inline */
+/** A file, or one that must be downloaded first. @typedef {File | {name: string, load: (signal?: AbortSignal) => Promise<File>}} Source */
+/** Shows a stored image in the text. Returns false if it must be attached instead. @typedef {(stored: api.Attachment, content: File, source: Source) => boolean} Inline */
 
 const uploads = signal(/** @type {Upload[]} */ ([]));
 const problems = signal(/** @type {Problem[]} */ ([]));
@@ -29,8 +30,11 @@ export function dismissProblems(dismissed) {
   problems.value = problems.value.filter((problem) => !dismissed.includes(problem));
 }
 
-/** @param {string} name @param {import("../../lib/connect.js").ApiError} error */
-function problemText(name, error) {
+/** @param {Source} source @param {AbortSignal} [signal] */
+export const contentOf = async (source, signal) => (source instanceof File ? source : source.load(signal));
+
+/** Says why a file was not stored. @param {string} name @param {import("../../lib/connect.js").ApiError} error */
+export function problemText(name, error) {
   const keys = /** @type {const} */ ({
     size: "uploadSize",
     proxy: "uploadProxy",
@@ -48,7 +52,7 @@ function problemText(name, error) {
   return t(keys[uploadProblem(error)], values);
 }
 
-/** @param {string} id @param {Mode} mode @param {File} file @param {Store} store @param {Inline} [inline] */
+/** @param {string} id @param {Mode} mode @param {Source} file @param {Store} store @param {Inline} [inline] */
 async function upload(id, mode, file, store, inline) {
   const entry = { id, mode, name: file.name, progress: signal(0), controller: new AbortController() };
   const options = {
@@ -56,21 +60,23 @@ async function upload(id, mode, file, store, inline) {
     onProgress: (/** @type {number} */ done) => (entry.progress.value = done),
   };
   uploads.value = [...uploads.value, entry];
-  const result = await store(file, options).catch(toApiError);
+  const result = await contentOf(file, options.signal)
+    .then(async (content) => ({ content, stored: await store(content, options) }))
+    .catch(toApiError);
   batch(() => {
     uploads.value = uploads.value.filter((other) => other !== entry);
     if (uploadsOf(id, mode).length === 0 && refusalOf(id)?.text === t("stillUploading")) setRefusal(id);
     if (options.signal.aborted) return;
     if (result instanceof Error) problems.value = [...problems.value, { id, text: problemText(file.name, result) }];
-    else if (!inline?.(result, file))
-      setDraftFiles(id, mode, [...draftFiles(id, mode), { ...result, uploadedMs: Date.now() }]);
+    else if (!inline?.(result.stored, result.content, file))
+      setDraftFiles(id, mode, [...draftFiles(id, mode), { ...result.stored, uploadedMs: Date.now() }]);
   });
 }
 
-/** Uploads files, and adds them to a draft. @param {string} id @param {Mode} mode @param {File[]} files @param {Store} store @param {Inline} [inline] */
+/** Uploads files, and adds them to a draft. @param {string} id @param {Mode} mode @param {Source[]} files @param {Store} store @param {Inline} [inline] */
 export function attach(id, mode, files, store, inline) {
   const room = Math.max(0, FILES_MAX - draftFiles(id, mode).length - uploadsOf(id, mode).length);
   dismissProblems(problemsOf(id));
   if (files.length > room) problems.value = [...problems.value, { id, text: t("tooManyFiles", { count: FILES_MAX }) }];
-  for (const file of files.slice(0, room)) void upload(id, mode, file, store, inline);
+  return Promise.all(files.slice(0, room).map((file) => upload(id, mode, file, store, inline)));
 }

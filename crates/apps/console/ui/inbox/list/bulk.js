@@ -15,16 +15,18 @@ import { useAction } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { cannedReplies } from "../catalog.js";
+import { MESSAGE_PASTING } from "../composer/field.js";
 import { BulkMacroMenu } from "../macros.js";
 import { t as inbox } from "../messages.js";
-import { loadForDialog } from "../shortcuts.js";
+import { askInDialog, mayPassUnseen } from "../seen.js";
 import { write } from "../ticket/data.js";
 import { askForSnooze } from "../ticket/dialogs.js";
-import { isMerged } from "../ticket/labels.js";
+import { hasNewStatus, isMerged } from "../ticket/labels.js";
 import { changeFields } from "../ticket/fields.js";
 import { t } from "../ticket/messages.js";
 import { problemOptions } from "../ticket/related.js";
 import { askForSpam } from "../ticket/spam.js";
+import { offerStatusUndo } from "../undo.js";
 
 /** @typedef {Input<{changes: tickets.TicketChanges, comment: tickets.NewComment}>} Update */
 
@@ -65,9 +67,9 @@ function showFailures(chosen, { updated, failures }) {
   );
 }
 
-/** Returns the field that offers the canned replies without variables, which differ between tickets. */
+/** Returns the field that offers the canned replies without variables and files, which differ between tickets. */
 function cannedReplyFields() {
-  const usable = cannedReplies.value.filter(({ text }) => !text.includes("{{"));
+  const usable = cannedReplies.value.filter(({ text, files }) => !text.includes("{{") && files.length === 0);
   const options = usable.map(({ text, shortcut }) => /** @type {[string, string]} */ ([text, `/${shortcut}`]));
   return options.length > 0 ? [field("canned", inbox("cannedReplies"), { options: [["", "–"], ...options] })] : [];
 }
@@ -86,6 +88,8 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
   /** @param {Update} update */
   async function apply({ changes, comment }) {
     if (!changes && !comment?.text) throw new ApiError({ message: t("nothingToChange") });
+    const setsAside = /_(PENDING|SNOOZED|RESOLVED)$/.test(changes?.status ?? "");
+    if (setsAside || (comment?.text && comment.public)) askInDialog(chosen.map(({ ticketId }) => ticketId));
     const revisions = chosen.map(({ ticketId, revision, lastSequence }) => ({
       ticketId,
       revision,
@@ -96,17 +100,23 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
       changes,
       comment: comment?.text ? comment : undefined,
     });
-    report(outcome);
+    const moved = chosen.filter((ticket) => hasNewStatus(ticket, changes ?? {})).map(({ ticketId }) => ticketId);
+    report(
+      outcome,
+      moved.filter((id) => !outcome.failures.some(({ ticketId }) => ticketId === id)),
+    );
   }
-  /** @param {tickets.BulkUpdateTicketsResponse} outcome */
-  function report(outcome) {
+  /** @param {tickets.BulkUpdateTicketsResponse} outcome @param {string[]} movedIds The tickets that have a new status. */
+  function report(outcome, movedIds) {
     set(latest.current.filter(({ ticketId }) => outcome.failures.some((failure) => failure.ticketId === ticketId)));
     onDone();
+    const text = t("bulkUpdated", { count: outcome.updated });
+    if (movedIds.length > 0) offerStatusUndo(movedIds, text);
     if (outcome.failures.length > 0) showFailures(chosen, outcome);
-    else toast(t("bulkUpdated", { count: outcome.updated }));
+    else if (movedIds.length === 0) toast(text);
   }
   async function edit() {
-    const problems = await loadForDialog(problemOptions());
+    const problems = await problemOptions();
     const options = [/** @type {[string, string]} */ (["", t("unchanged")]), ...problems];
     showForm({
       title: t("bulkEdit", { count: chosen.length }),
@@ -117,10 +127,14 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
         ...Object.values(changeFields(t("unchanged"))),
         field("changes.problemId", t("problem"), { options }),
         ...cannedReplyFields(),
-        field("comment.text", t("comment"), { kind: "textarea" }),
+        field("comment.text", t("comment"), { kind: "textarea", attributes: MESSAGE_PASTING }),
         field("comment.public", t("sendToCustomers"), { kind: "flag" }),
       ],
     });
+  }
+  async function resolve() {
+    for (const { ticketId } of chosen) if (!(await mayPassUnseen(ticketId))) return;
+    await apply({ changes: { status: "TICKET_STATUS_RESOLVED" } });
   }
   /** @param {() => Promise<unknown>} step */
   const run = (step) => () => action.run(() => step().catch(toastError));
@@ -146,7 +160,7 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
     </div>
     <div class="row tight">
       <span class="grow clip soft" role="status">${t("selectedCount", { count: chosen.length })}</span>
-      <button type="button" class="btn small" onClick=${run(() => apply({ changes: { status: "TICKET_STATUS_RESOLVED" } }))}>${t("resolve")}</button>
+      <button type="button" class="btn small" onClick=${run(resolve)}>${t("resolve")}</button>
       <button type="button" class="btn small primary" aria-busy=${action.busy} onClick=${run(edit)}>${t("editSelected")}</button>
       <${Menu} class="btn small square ghost" label=${t("selectionActions")} items=${more}>${icon("ellipsis")}<//>
     </div>

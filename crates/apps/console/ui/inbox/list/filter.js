@@ -6,7 +6,6 @@ import { icon } from "../../components/icon.js";
 import { idsOf, optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
 import { withinBytes } from "../composer/completion.js";
-import { viewPath } from "../paths.js";
 import { channelOptions, priorityOptions } from "../ticket/fields.js";
 import { t } from "../ticket/messages.js";
 import { conditionsOf } from "./model.js";
@@ -60,7 +59,7 @@ export function FilterPanel({ view, filter }) {
     ${
       isFiltered(filter) &&
       html`<div class="row full">
-        ${view?.viewId !== "all" && html`<a class="link sm" href=${viewPath("all") + location.search}>${t("searchAll")}</a>`}
+        <a class="link sm" href="/search?${new URLSearchParams({ q: filter.query, queue: filter.queue })}">${t("searchAll")}</a>
         <button type="button" class="btn small end" onClick=${save}>${t("saveAsView")}</button>
       </div>`
     }

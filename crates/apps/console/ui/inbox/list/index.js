@@ -168,8 +168,8 @@ export function TicketList({ viewId, children }) {
   }
   const open = listed.find(({ ticketId }) => isOpenItem(ticketId));
   useActions([
-    { label: t("keyFilter"), key: "/", onSelect: showFilter },
-    open && { label: t("keySelect"), key: "x", onSelect: () => selection.toggle(open) },
+    { label: t("keyFilter"), key: "filter", onSelect: showFilter },
+    open && { label: t("keySelect"), key: "select", onSelect: () => selection.toggle(open) },
     listed.length > 0 && { label: tickets("selectAll"), onSelect: () => selection.set(listed) },
   ]);
   const hasFilter = wantsFilter || isNarrowed;

@@ -5,12 +5,14 @@ import { openPalette } from "../../app/commands.js";
 import { t as app } from "../../app/messages.js";
 import { navigate } from "../../app/router.js";
 import { hasRole, me } from "../../app/session.js";
+import { useShortcuts } from "../../app/shortcuts.js";
 import { field } from "../../components/draft.js";
 import { confirmAction, showDialog, showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { plain } from "../../components/text.js";
 import { number } from "../../lib/format.js";
+import { ariaKeys, keyNames } from "../../lib/keys.js";
 import { html, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { suspendedCount } from "../../suspended/index.js";
@@ -19,14 +21,16 @@ import { conversations } from "../agent/store.js";
 import { stageOf } from "../agent/work.js";
 import { accounts, mailboxes } from "../channels.js";
 import { t as channels } from "../channel-messages.js";
-import { undoAction } from "../composer/undo.js";
+import { t as watching } from "../conversation/messages.js";
 import { invitationCount, invitations, isConsultation } from "../invitations.js";
 import { t as inbox } from "../messages.js";
 import { OutboundDialog } from "../outbound.js";
+import { undoAction, undoLatest } from "../undo.js";
 import { askForNumber, canDial } from "../voice/actions.js";
 import { t as phone } from "../voice/messages.js";
+import { ViewsButton, areViewsCollapsed } from "../panes.js";
 import { NEW_MAIL, itemPath, openNeighbor, viewPath } from "../paths.js";
-import { ShortcutsDialog, useActions, useShortcuts } from "../shortcuts.js";
+import { ShortcutsDialog, useActions } from "../shortcuts.js";
 import { CreateDialog } from "../ticket/create.js";
 import { catalog, unreadCount, write } from "../ticket/data.js";
 import { REQUIRED, UNASSIGNED, conditionFields, staffOptions } from "../ticket/fields.js";
@@ -44,6 +48,7 @@ const MAIN_VIEWS = /** @type {const} */ ([
   ["mine", "user"],
   ["unassigned", "inbox"],
   ["mentions", "at-sign"],
+  ["following", "eye"],
   ["snoozed", "alarm-clock"],
   ["pending", "hourglass"],
   ["active", "layers"],
@@ -110,8 +115,11 @@ function mainEntries() {
     return { ...(view && entryOf(view)), viewId, name: label(`view-${viewId}`), icon: name, count };
   });
   const suspended = suspendedCount.value;
+  /** @type {Entry} */
+  const live = { viewId: "live", name: watching("live"), icon: "activity", count: 0 };
   return [
     ...standard,
+    ...(hasRole("ROLE_SUPERVISOR") ? [live] : []),
     {
       viewId: "suspended",
       name: app("suspended"),
@@ -125,10 +133,14 @@ function mainEntries() {
 
 /** @param {string} title @param {Entry[]} entries @param {string} currentId */
 function links(title, entries, currentId) {
+  const isCollapsed = areViewsCollapsed();
+  /** @param {string} name */
+  const initials = (name) =>
+    html`<span class="initials" aria-hidden="true" data-text=${[...name].slice(0, 3).join("")} />`;
   return html`<ul aria-label=${title}>${entries.map(
-    ({ viewId, name, icon: symbol = "list-filter", count, isPartial }) => html`<li key=${viewId}>
-      <a href=${viewPath(viewId)} aria-current=${viewId === currentId ? "page" : undefined}>
-        ${icon(symbol)}<span class="grow clip">${plain(name)}</span>
+    ({ viewId, name, icon: symbol, count, isPartial }) => html`<li key=${viewId}>
+      <a href=${viewPath(viewId)} title=${isCollapsed ? name : undefined} aria-current=${viewId === currentId ? "page" : undefined}>
+        ${isCollapsed && !symbol ? initials(name) : icon(symbol ?? "list-filter")}<span class="grow clip">${plain(name)}</span>
         ${count > 0 && html` <span class="num sm">${number(count)}${isPartial && "+"}</span>`}
       </a>
     </li>`,
@@ -166,10 +178,10 @@ export function Views({ viewId }) {
     .map(entryOf);
   const saved = views.value.filter((view) => !view.standard).map(entryOf);
   const starts = useActions(startActions());
-  useShortcuts({ j: () => openNeighbor(1), k: () => openNeighbor(-1) });
+  useShortcuts({ next: () => openNeighbor(1), previous: () => openNeighbor(-1), undo: undoLatest });
   useActions([
     undoAction(),
-    { label: inbox("shortcuts"), key: "?", onSelect: showShortcuts },
+    { label: inbox("shortcuts"), key: "help", onSelect: showShortcuts },
     ...[...main, ...more, ...saved].map(({ viewId: id, name }) => ({
       label: inbox("openView", { name }),
       onSelect: () => navigate(viewPath(id)),
@@ -178,23 +190,24 @@ export function Views({ viewId }) {
   return html`<nav class="views" aria-label=${t("views")}>
     <header class="bar">
       <h1 class="grow clip">${inbox("inbox")}</h1>
-      <button type="button" class="btn square ghost" aria-label=${inbox("shortcuts")} title=${inbox("shortcuts")} onClick=${showShortcuts}>
+      <${ViewsButton} />
+      <button type="button" class="btn square ghost shortcuts" aria-label=${inbox("shortcuts")} title=${inbox("shortcuts")} onClick=${showShortcuts}>
         ${icon("keyboard")}
       </button>
       <${Menu} class="btn square" label=${inbox("new")} items=${starts}>${icon("square-pen")}<//>
     </header>
-    <button type="button" class="find" aria-keyshortcuts="Control+K" onClick=${openPalette}>
-      ${icon("search", "s")}${inbox("search")}<kbd class="end" aria-hidden="true">Ctrl K</kbd>
+    <button type="button" class="find" aria-keyshortcuts=${ariaKeys("palette")} title=${inbox("search")} onClick=${openPalette}>
+      ${icon("search", "s")}<span class="clip">${inbox("search")}</span><kbd class="end" aria-hidden="true">${keyNames("palette")}</kbd>
     </button>
     <div class="scroll">
       ${links(t("views"), main, viewId)}
-      <button type="button" aria-expanded=${wantsMore} onClick=${() => setWantsMore(!wantsMore)}>
-        ${icon(wantsMore ? "chevron-up" : "chevron-down")}${t("moreViews")}
+      <button type="button" title=${t("moreViews")} aria-expanded=${wantsMore} onClick=${() => setWantsMore(!wantsMore)}>
+        ${icon(wantsMore ? "chevron-up" : "chevron-down")}<span class="clip">${t("moreViews")}</span>
       </button>
       ${links(t("moreViews"), wantsMore ? more : more.filter((entry) => entry.viewId === viewId), viewId)}
       <h2 class="group">${t("savedViews")}</h2>
       ${links(t("savedViews"), saved, viewId)}
-      ${catalog.value && html`<button type="button" onClick=${() => editView({})}>${icon("plus")}${t("newView")}</button>`}
+      ${catalog.value && html`<button type="button" title=${t("newView")} onClick=${() => editView({})}>${icon("plus")}<span class="clip">${t("newView")}</span></button>`}
     </div>
     <${StatusFooter} />
   </nav>`;

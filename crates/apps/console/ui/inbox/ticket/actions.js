@@ -9,10 +9,12 @@ import { isOpen, stageOf } from "../agent/work.js";
 import { drained } from "../composer/outbox.js";
 import { isOpenItem, minePath, openNext } from "../paths.js";
 import { setSaved } from "../saved.js";
+import { mayPassUnseen } from "../seen.js";
+import { offerStatusUndo } from "../undo.js";
 import { callIn } from "../voice/store.js";
 import { changeTicket, reportUndone, write } from "./data.js";
 import { askForSnooze } from "./dialogs.js";
-import { isWorkable, label } from "./labels.js";
+import { hasNewStatus, isWorkable, label } from "./labels.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("./page.js").Item} Item */
@@ -22,15 +24,30 @@ export function streamSequence({ ticket, work }) {
   return work && work.id === ticket?.conversationId ? Number(work.items.at(-1)?.sequence ?? 0) : 0;
 }
 
-/** Moves the agent on after they have put a ticket aside, unless it has stayed open. @param {Item} item @param {tickets.Ticket | undefined} updated */
-export function leave({ id, work }, updated) {
-  if (!updated || updated.problem) return;
+/**
+ * Confirms the status that a ticket has been given, and offers to undo it if it is new.
+ * @param {tickets.Ticket | undefined} before @param {tickets.Ticket} after
+ * @param {boolean} [isWithMail] True if it was set with a mail, whose own offer undoes both.
+ */
+export function confirmStatus(before, after, isWithMail) {
+  const text = t("statusSet", { id: after.ticketId, status: label(after.status) });
+  if (isWithMail || !hasNewStatus(before, after)) toast(text);
+  else offerStatusUndo([after.ticketId], text);
+}
+
+/**
+ * Moves the agent on after they have put a ticket aside, unless it has stayed open.
+ * @param {Item} item @param {tickets.Ticket | undefined} updated @param {boolean} [isWithMail] As in `confirmStatus`.
+ */
+export function leave({ id, ticket, work }, updated, isWithMail) {
+  if (!updated) return;
   if (isWorkable(updated)) return toast(t("staysOpen"), "accent");
-  toast(t("statusSet", { id: updated.ticketId, status: label(updated.status) }));
-  if (callIn(work?.id)) return;
+  confirmStatus(ticket, updated, isWithMail);
+  if (updated.problem || callIn(work?.id)) return;
   // This needs the stage from before the change. `isOpen` would see a wrap-up that the stream has reported since.
   if (work && ["active", "onHold"].includes(stageOf(work))) {
     setSaved(work.id, "isFinished", true);
+    setSaved(work.id, "chosenStatus", updated.status);
     void moveOn(work.id);
   } else if (isOpenItem(id)) openNext();
 }
@@ -41,6 +58,7 @@ export function leave({ id, work }, updated) {
  * @param {Item} item @param {tickets.TicketStatus} status @param {number} [snoozedUntilWallMs]
  */
 export async function setStatus(item, status, snoozedUntilWallMs) {
+  if (status !== "TICKET_STATUS_OPEN" && !(await mayPassUnseen(item.id))) return;
   const { ticket, work } = item;
   const isChat = work && isOpen(work) && !callIn(work.id) && (!ticket || !work.summary.asynchronous);
   if (isChat && status === "TICKET_STATUS_RESOLVED") return resolve(work);
@@ -53,6 +71,7 @@ export async function setStatus(item, status, snoozedUntilWallMs) {
     throw error;
   });
   if (status !== "TICKET_STATUS_OPEN") leave(item, updated);
+  else if (updated) confirmStatus(ticket, updated);
 }
 
 /** Asks for a time, and snoozes a ticket without making the user wait. @param {Item} item @param {tickets.Ticket} ticket */

@@ -5,7 +5,7 @@ import { field } from "../../components/draft.js";
 import { showForm } from "../../components/form-dialogs.js";
 import { MessageText, plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
-import { Section } from "../../conversations/section.js";
+import { Section } from "../conversation/section.js";
 import { dateTime } from "../../lib/format.js";
 import { userName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

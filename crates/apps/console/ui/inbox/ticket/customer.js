@@ -3,14 +3,15 @@
 import { ExportButton, readAllRows } from "../../components/export.js";
 import { icon } from "../../components/icon.js";
 import { PartialBanner } from "../../components/states.js";
-import { Section, sectionBody } from "../../conversations/section.js";
+import { Section, sectionBody } from "../conversation/section.js";
 import { connection } from "../../lib/connection.js";
 import { html, useState } from "../../lib/preact.js";
 import { toTicketSheet } from "../list/export.js";
 import { useReads } from "../reads.js";
 import { CreateDialog } from "./create.js";
 import { useLiveQuery } from "./data.js";
-import { TicketLinks } from "./labels.js";
+import { Fold } from "./fold.js";
+import { TicketLinks, isActive } from "./labels.js";
 import { t } from "./messages.js";
 
 const ROWS_STEP = 5;
@@ -20,7 +21,10 @@ export const customerTicketsRequest = (filter) => ({ filter, pageSize: 100 });
 
 /** Joins several lists, most recently updated first. @param {tickets.ListTicketsResponse[]} pages */
 function join(pages) {
-  const rows = pages.flatMap((page) => page.tickets).sort((a, b) => Number(b.updatedWallMs) - Number(a.updatedWallMs));
+  const all = pages.flatMap((page) => page.tickets);
+  // A merged ticket is the same request as the one in which it continues.
+  const requests = all.filter(({ mergedInto }) => !all.some(({ ticketId }) => ticketId === mergedInto));
+  const rows = requests.sort((a, b) => Number(b.updatedWallMs) - Number(a.updatedWallMs));
   return { rows, missingCells: [...new Set(pages.flatMap((page) => page.missingCells))] };
 }
 
@@ -39,21 +43,43 @@ async function loadSheet(filters) {
   });
 }
 
+/** @typedef {{conversation?: api.ConversationSummary, profile?: customers.Customer, exceptId?: string}} Props */
+
+/** Returns the customer's identities, and the filters that find their tickets. @param {Props} props */
+function scopeOf({ conversation, profile }) {
+  const identities = (profile?.identities ?? []).map(({ account, address }) => ({ account, customer: address }));
+  if (!conversation) return { identities, filters: identities };
+  const others = identities.filter(
+    ({ account, customer }) => account !== conversation.account || customer !== conversation.customer,
+  );
+  return {
+    identities: [conversation, ...others],
+    filters: [{ conversationId: conversation.conversationId }, ...others],
+  };
+}
+
+/** The list as a section of the details. Its summary comes from what the thread has read already. @param {Props} props */
+export function FoldedTickets(props) {
+  const { latest } = useReads();
+  const others = scopeOf(props)
+    .filters.flatMap((filter) => latest("TicketService/ListTickets", customerTicketsRequest(filter))?.tickets ?? [])
+    .filter(({ ticketId }) => ticketId !== props.exceptId);
+  const active = others.filter(isActive).length;
+  const summary =
+    active > 0 ? html`<span class="badge accent">${t("unresolvedCount", { number: active })}</span>` : others.length;
+  return html`<${Fold} id="tickets" title=${t("tickets")} summary=${summary}><${CustomerTickets} ...${props} /><//>`;
+}
+
 /**
  * Lists the tickets of a conversation's customer or of a profile, except the open one. A new ticket is linked to the
  * conversation, if there is one.
- * @param {{conversation?: api.ConversationSummary, profile?: customers.Customer, exceptId?: string}} props
+ * @param {Props} props
  */
 export function CustomerTickets({ conversation, profile, exceptId }) {
   const [isCreating, setCreating] = useState(false);
   const [limit, setLimit] = useState(ROWS_STEP);
   const conversationId = conversation?.conversationId;
-  const identities = conversation
-    ? [conversation]
-    : (profile?.identities ?? []).map(({ account, address }) => ({ account, customer: address }));
-  const filters = conversationId
-    ? [{ conversationId }]
-    : identities.map(({ account, customer }) => ({ account, customer }));
+  const { identities, filters } = scopeOf({ conversation, profile });
   const { read, latest } = useReads();
   const requests = filters.map(customerTicketsRequest);
   const live = useLiveQuery(
@@ -74,7 +100,7 @@ export function CustomerTickets({ conversation, profile, exceptId }) {
       ${icon("plus")}${t("createTicket")}
     </button>`;
   const exporting =
-    profile && rows.length > 0 && html`<${ExportButton} name=${t("tickets")} load=${() => loadSheet(filters)} />`;
+    !conversation && rows.length > 0 && html`<${ExportButton} name=${t("tickets")} load=${() => loadSheet(filters)} />`;
   return html`<${Section} title=${t("tickets")} aside=${html`${exporting}${create}`}>
     ${sectionBody(
       query,
@@ -82,6 +108,6 @@ export function CustomerTickets({ conversation, profile, exceptId }) {
         ${rows.length > 0 ? html`<${TicketLinks} rows=${rows.slice(0, limit)} />` : missingCells.length === 0 && html`<p class="muted sm">${t(exceptId ? "noOtherTickets" : "noTickets")}</p>`}
         ${rows.length > limit && html`<button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("moreTickets")}</button>`}`,
     )}
-    ${isCreating && html`<${CreateDialog} conversationId=${conversationId} profile=${profile} variables=${conversation} onClose=${() => setCreating(false)} />`}
+    ${isCreating && html`<${CreateDialog} conversationId=${conversationId} profile=${conversation ? undefined : profile} variables=${conversation} onClose=${() => setCreating(false)} />`}
   <//>`;
 }

@@ -14,7 +14,12 @@ import { showInAdvance } from "./unsaved.js";
 
 const ATTEMPTS_MAX = 3;
 /** The writes that change only the ticket that they return. */
-const SINGLE_WRITES = ["TicketService/UpdateTicket", "TicketService/ReplyToTicket", "TicketService/PickTicket"];
+const SINGLE_WRITES = [
+  "TicketService/UpdateTicket",
+  "TicketService/ReplyToTicket",
+  "TicketService/PickTicket",
+  "TicketService/SetTicketFollowing",
+];
 
 /** The settings and the staff users, as they were last loaded. */
 export const catalog = signal(/** @type {tickets.GetTicketSettingsResponse | undefined} */ (undefined));

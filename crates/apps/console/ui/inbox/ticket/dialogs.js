@@ -196,12 +196,15 @@ export function askForMerge(ticket) {
  * Returns a message's sequence number in its ticket. One that only the live stream has is copied by reading the ticket.
  * @param {tickets.TicketEntry | import("../timeline/rows.js").Message} message
  */
-async function sequenceOf(message) {
+export async function sequenceOf(message) {
   if ("sequence" in message) return message.sequence;
-  const { conversationId, conversationSequence } = message;
+  const { conversationId, conversationSequence, noteNumber = 0 } = message;
   const { entries } = await connection.call("TicketService/GetTicket", { conversationId });
   return entries.find(
-    (entry) => entry.conversationId === conversationId && Number(entry.conversationSequence) === conversationSequence,
+    (entry) =>
+      entry.conversationId === conversationId &&
+      Number(entry.conversationSequence) === conversationSequence &&
+      entry.number === noteNumber,
   )?.sequence;
 }
 

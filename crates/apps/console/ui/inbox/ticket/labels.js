@@ -37,6 +37,9 @@ export const isMerged = ({ status }) => status === "TICKET_STATUS_MERGED";
 export const isActive = (ticket) => !isMerged(ticket) && ticket.status !== "TICKET_STATUS_RESOLVED";
 /** Returns true if a ticket waits for staff. @param {tickets.Ticket} ticket */
 export const isWorkable = ({ status }) => status === "TICKET_STATUS_NEW" || status === "TICKET_STATUS_OPEN";
+/** @param {tickets.Ticket} ticket */
+export const awaitsApproval = ({ compensations }) =>
+  compensations.some(({ state }) => state === "COMPENSATION_STATE_PENDING");
 /** @param {string} value An enum value. */
 export const toneOf = (value) => TONES[value] ?? "neutral";
 
@@ -110,6 +113,15 @@ export function marks({ problem, parentId, internal, tier, withSupervisor, spam,
     ${withSupervisor && html`<span class="badge warn">${t("withSupervisor")}</span>`}`;
 }
 
+/** The badges for what needs attention in the details, for when those are hidden. @param {tickets.Ticket} ticket */
+export function urgentMarks(ticket) {
+  const target = urgentTarget(ticket);
+  const isLate = !!Number(target?.dueWallMs) && toneOf(target?.state ?? "") !== "neutral";
+  return html`${isLate && html`<${SlaBadge} target=${target} />`}
+    ${toneOf(ticket.priority) !== "neutral" && stateBadge(ticket.priority)}
+    ${awaitsApproval(ticket) && html`<span class="badge warn">${t("view-approvals")}</span>`}`;
+}
+
 /** A short list of tickets for a side panel. @param {{rows: tickets.Ticket[]}} props */
 export function TicketLinks({ rows }) {
   return html`<ul class="ticket-links">${rows.map(
@@ -118,4 +130,9 @@ export function TicketLinks({ rows }) {
       <span class="clip muted sm">${ticket.ticketId} · ${plain(ticket.assigneeName || queueName(ticket.queue))}</span>
     </a></li>`,
   )}</ul>`;
+}
+
+/** Returns true if a change has given a ticket another status, or another end of its snooze. @param {tickets.Ticket | undefined} before @param {{status?: tickets.TicketStatus, snoozedUntilWallMs?: Int64 | number}} after */
+export function hasNewStatus(before, { status, snoozedUntilWallMs = 0 }) {
+  return !!status && (status !== before?.status || Number(snoozedUntilWallMs) !== Number(before.snoozedUntilWallMs));
 }

@@ -13,7 +13,9 @@ import { isMissing, useLiveQuery } from "./data.js";
 
 /**
  * What is open: a ticket, the agent's own conversation in it, or both. `id` is the ID of either.
- * @typedef {{id: string, page?: Page, ticket?: tickets.Ticket, work?: import("../agent/work.js").Work}} Item
+ * `watched` is a conversation of someone else, or of no one yet.
+ * @typedef {{id: string, page?: Page, ticket?: tickets.Ticket, work?: import("../agent/work.js").Work,
+ *   watched?: import("../conversation/watch.js").Watched}} Item
  */
 
 /** @param {string} id The ID of a ticket or of a conversation. */
@@ -22,7 +24,7 @@ export function ticketRequest(id) {
 }
 
 /** Adds earlier pages until they reach the entry `oldest`. @param {tickets.GetTicketResponse} newest @param {number} oldest */
-async function withEarlier(newest, oldest) {
+export async function withEarlier(newest, oldest) {
   const ticketId = newest.ticket?.ticketId;
   let page = newest;
   while (page.hasEarlierEntries && (page.entries[0]?.sequence ?? 0) > oldest) {
@@ -38,8 +40,14 @@ async function withEarlier(newest, oldest) {
 export function useTicketPage(id) {
   const range = useMemo(() => ({ oldest: Infinity }), [id]);
   const { read, latest } = useReads();
+  async function load() {
+    const newest = await read("TicketService/GetTicket", ticketRequest(id));
+    // A new entry must not push one that the user may be reading out of the page.
+    range.oldest = Math.min(range.oldest, newest.entries[0]?.sequence ?? Infinity);
+    return withEarlier(newest, range.oldest);
+  }
   const query = useLiveQuery(
-    async () => withEarlier(await read("TicketService/GetTicket", ticketRequest(id)), range.oldest),
+    load,
     [id],
     { ids: [id] },
     ({ ticketId, ticket }, page) =>
@@ -52,5 +60,10 @@ export function useTicketPage(id) {
     query.reload();
   }
   const kept = /** @type {Page | undefined} */ (latest("TicketService/GetTicket", ticketRequest(id)));
-  return { ...query, data: query.data ?? (isMissing(query.error) ? undefined : kept), showEarlier };
+  return {
+    ...query,
+    data: query.data ?? (isMissing(query.error) ? undefined : kept),
+    isCurrent: !!query.data,
+    showEarlier,
+  };
 }

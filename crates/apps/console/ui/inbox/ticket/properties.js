@@ -11,7 +11,7 @@ import { t as common } from "../../components/messages.js";
 import { ErrorBanner } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toast, toastError } from "../../components/toast.js";
-import { fact } from "../../conversations/facts.js";
+import { fact } from "../conversation/facts.js";
 import { dateTime } from "../../lib/format.js";
 import { isSendKey, useAction } from "../../lib/hooks.js";
 import { queueName } from "../../lib/names.js";

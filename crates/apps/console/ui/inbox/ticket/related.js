@@ -1,20 +1,17 @@
-// What a ticket is linked to: sub-tasks or its parent, a problem or its tickets, and conversations.
+// What a ticket is linked to: sub-tasks or its parent, and a problem or its tickets.
 
-import { hasRole } from "../../app/session.js";
 import { field } from "../../components/draft.js";
 import { showDialog, showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { PartialBanner } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { Section, sectionBody } from "../../conversations/section.js";
+import { Section, sectionBody } from "../conversation/section.js";
 import { connection } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
 import { itemPath } from "../paths.js";
-import { loadForDialog } from "../shortcuts.js";
 import { CreateDialog } from "./create.js";
 import { changeTicket, useLiveQuery, write } from "./data.js";
-import { REQUIRED } from "./fields.js";
 import { TicketLinks, isMerged } from "./labels.js";
 import { t } from "./messages.js";
 
@@ -97,7 +94,7 @@ export function Problem({ ticket }) {
   const { problemId } = ticket;
   if (ticket.problem) return html`<${Affected} problemId=${ticket.ticketId} />`;
   async function link() {
-    const problems = await loadForDialog(problemOptions());
+    const problems = await problemOptions();
     showForm({
       title: t("linkProblem"),
       description: t("linkProblemText"),
@@ -108,27 +105,5 @@ export function Problem({ ticket }) {
   }
   return html`<${Section} title=${t("problem")} aside=${sectionButton(ticket, t("linkProblem"), () => link().catch(toastError), "link")}>
     ${problemId && html`<${Linked} ticketId=${problemId} />`}
-  <//>`;
-}
-
-/** @param {string} conversationId @param {number} at */
-function conversationLink(conversationId, at) {
-  const path = hasRole("ROLE_SUPERVISOR")
-    ? `/conversations/${encodeURIComponent(conversationId)}`
-    : itemPath(conversationId);
-  return html`<a class="row link" href=${path}>${icon("messages-square", "s")}<span class="clip">${t("conversationNumber", { number: at + 1 })}</span></a>`;
-}
-
-/** @param {{ticket: tickets.Ticket}} props */
-export function Conversations({ ticket }) {
-  const link = () =>
-    showForm({
-      title: t("linkConversation"),
-      initial: {},
-      submit: (changes) => changeTicket(ticket, changes),
-      fields: [field("linkConversationId", t("conversationId"), { attributes: REQUIRED })],
-    });
-  return html`<${Section} title=${t("conversationIds")} aside=${sectionButton(ticket, t("linkConversation"), link, "link")}>
-    ${ticket.conversationIds.map(conversationLink)}
   <//>`;
 }

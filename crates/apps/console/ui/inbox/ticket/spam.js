@@ -3,17 +3,20 @@
 import { hasRole } from "../../app/session.js";
 import { field } from "../../components/draft.js";
 import { showForm } from "../../components/form-dialogs.js";
-import { toast, toastError } from "../../components/toast.js";
+import { toast } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
+import { offerUndo } from "../undo.js";
 import { write } from "./data.js";
 import { t } from "./messages.js";
 
 const UNDO_MS = 15_000;
 
-/** Restores tickets, and unblocks their senders. @param {string[]} ticketIds */
-export async function restoreFromSpam(ticketIds) {
+/** Restores tickets, and unblocks their senders. @param {string[]} ticketIds @param {() => Promise<unknown>} [undo] */
+export async function restoreFromSpam(ticketIds, undo) {
   const { restored, stillBlocked, failures } = await write("BlockService/RestoreFromSpam", { ticketIds });
-  if (restored > 0) toast(t("spamRestored", { count: restored }));
+  const text = t("spamRestored", { count: restored });
+  if (restored > 0 && undo) offerUndo(ticketIds, text, undo, { durationMs: UNDO_MS });
+  else if (restored > 0) toast(text);
   if (stillBlocked > 0) toast(t("stillBlocked"), "accent");
   if (failures[0]) throw new ApiError(failures[0]);
 }
@@ -48,12 +51,8 @@ export function askForSpam(chosen, onMarked) {
       const { marked, blocked, failures } = await write("BlockService/MarkAsSpam", { ticketIds, ...values });
       const markedIds = ticketIds.filter((id) => !failures.some(({ ticketId }) => ticketId === id));
       if (marked > 0) {
-        const undo = {
-          label: t("undoSpam"),
-          run: () => restoreFromSpam(markedIds).catch(toastError),
-          durationMs: UNDO_MS,
-        };
-        toast(t("spamMarked", { count: marked }), "ok", undo);
+        const undo = () => restoreFromSpam(markedIds);
+        offerUndo(markedIds, t("spamMarked", { count: marked }), undo, { durationMs: UNDO_MS });
         onMarked(markedIds);
       }
       if (blocked < marked && blocks(values)) toast(t("notBlocked"), "accent");

@@ -3,6 +3,7 @@
 // Invariant: the HTML is parsed only by the frame's own page, whose sandbox and Content-Security-Policy let it run no
 // script and load no remote image until the reader asks. The console's page never has to allow inline styles.
 
+import { listenToKeys } from "../../app/shortcuts.js";
 import { isImage } from "../../lib/attachments.js";
 import { SANDBOX, mailFrameUrl } from "../../lib/mail-frames.js";
 import { html, useEffect, useRef, useState } from "../../lib/preact.js";
@@ -21,6 +22,13 @@ async function showInline(image, url, signal) {
   const source = URL.createObjectURL(content);
   signal.addEventListener("abort", () => URL.revokeObjectURL(source));
   image.src = source;
+}
+
+/** Returns where to fetch the image that a `cid:` address names. @param {tickets.GetTicketMailResponse} mail @param {string} source */
+export function inlineImageUrl({ imageUrls }, source) {
+  const [, url] =
+    Object.entries(imageUrls).find(([id]) => [id, encodeURIComponent(id)].includes(source.slice(4))) ?? [];
+  return /^cid:/i.test(source) ? url : undefined;
 }
 
 /**
@@ -43,9 +51,8 @@ function fill(root, mail, showsRemoteImages, signal) {
     const isRemote = /^https?:/i.test(source);
     hasRemoteImages ||= isRemote;
     if (!(isRemote ? showsRemoteImages : source.startsWith("data:"))) image.removeAttribute("src");
-    const [, url] =
-      Object.entries(mail.imageUrls).find(([id]) => [id, encodeURIComponent(id)].includes(source.slice(4))) ?? [];
-    if (url && /^cid:/i.test(source)) void showInline(image, url, signal);
+    const url = inlineImageUrl(mail, source);
+    if (url) void showInline(image, url, signal);
   }
   root.replaceChildren(content);
   // A mail that has nothing but history, such as a forwarded one, shows it at once.
@@ -76,6 +83,7 @@ export function MailFrame({ mail, showsRemoteImages, showsHistory, onShown }) {
       controller.abort();
     };
   }, [root, mail]);
+  useEffect(() => void (root && listenToKeys(root.ownerDocument)), [root]);
   useEffect(() => {
     root?.parentElement?.classList.toggle("with-history", showsHistory);
     fit();

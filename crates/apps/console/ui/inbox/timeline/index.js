@@ -1,19 +1,21 @@
 // The timeline: a ticket's messages, mails, notes and history, followed by the live stream and what is being sent.
 
 import { me } from "../../app/session.js";
-import { useTranslation } from "../../assist/translation.js";
+import { useStoredReadings, useTranslation } from "../../assist/translation.js";
 import { statusOf } from "../../components/delivery.js";
 import { icon } from "../../components/icon.js";
+import { Menu } from "../../components/menu.js";
 import { ErrorBanner } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { EventRow, MessageRow, NoteRow, nameOf, timestamp } from "../../components/transcript-rows.js";
 import { Log } from "../../components/transcript.js";
-import { html, useState } from "../../lib/preact.js";
+import { html, useMemo, useState } from "../../lib/preact.js";
 import { agent } from "../agent/store.js";
 import { customerName, excerpt, isOpen } from "../agent/work.js";
 import { unsentIn } from "../composer/outbox.js";
 import { t } from "../messages.js";
 import { saved } from "../saved.js";
+import { unreadKeys } from "../seen.js";
 import { askForSplit } from "../ticket/dialogs.js";
 import { customerOf } from "../ticket/labels.js";
 import { t as tickets } from "../ticket/messages.js";
@@ -22,8 +24,17 @@ import { withCalls } from "../voice/model.js";
 import { isPhoneItem } from "../voice/softphone.js";
 import { HistoryEntry, actorName } from "./history.js";
 import { MailCard } from "./mail.js";
+import { redactionItems } from "./redact.js";
 import { ReplyActions } from "./reply-actions.js";
-import { foldChats, isRoutineMail, messageKey, openMails, widgetState } from "./rows.js";
+import {
+  foldChats,
+  isRoutineMail,
+  lastMessageKey,
+  messageKey,
+  openMails,
+  predatesRedaction,
+  widgetState,
+} from "./rows.js";
 
 /** @typedef {import("./rows.js").Row} Row */
 /** @typedef {import("./rows.js").Message} Message */
@@ -46,9 +57,10 @@ function authorName({ entry, message }, { item: { ticket } }) {
 
 /** @param {Row} row @param {Context} context */
 function readingOf({ entry, message }, { item, readings, entryReadings }) {
-  return message && message.conversationId === item.work?.id
-    ? readings.get(/** @type {Int64} */ (String(message.conversationSequence)))
-    : entryReadings.get(/** @type {Int64} */ (String(entry?.sequence)));
+  const isOfStream = message && message.conversationId === (item.work ?? item.watched)?.id;
+  const ofStream = isOfStream ? readings.get(/** @type {Int64} */ (String(message.conversationSequence))) : undefined;
+  const reading = ofStream ?? entryReadings.get(/** @type {Int64} */ (String(entry?.sequence)));
+  return reading && predatesRedaction(message?.text ?? "", reading.text) ? undefined : reading;
 }
 
 /** @param {Row} row @param {Context} context @returns {ReturnType<typeof statusOf>} */
@@ -70,6 +82,33 @@ function relationNote({ relation, text }, { rows }) {
 }
 
 /** @param {Row} row @param {Message} message @param {Context} context */
+function messageMenu(row, message, { item: { ticket }, canReply }) {
+  if (!ticket) return undefined;
+  /** @type {import("../../components/menu.js").MenuItems} */
+  const items = [
+    canReply &&
+      message.kind === "KIND_CUSTOMER" && {
+        label: tickets("split"),
+        icon: "split",
+        onSelect: () => askForSplit(ticket.ticketId, row.entry ?? message),
+      },
+    ...redactionItems(ticket, row),
+  ];
+  if (!items.some(Boolean)) return undefined;
+  const label = t(message.isNote ? "noteActions" : "messageActions");
+  return html`<${Menu} class="btn small square ghost message-actions" label=${label} items=${items}>${icon("ellipsis")}<//>`;
+}
+
+/** Says that a message or a note is not as it was written. @param {tickets.TicketEntry | undefined} entry */
+function changeMark(entry) {
+  const marks = [
+    Number(entry?.editedWallMs) > 0 && t(entry?.deleted ? "noteDeleted" : "noteEdited"),
+    entry?.redactions && !entry.deleted && t("redacted"),
+  ].filter(Boolean);
+  return marks.length > 0 ? html`<p class="xs medium">${marks.join(" · ")}</p>` : undefined;
+}
+
+/** @param {Row} row @param {Message} message @param {Context} context */
 function messageRow(row, message, context) {
   const { key, wallMs, entry } = row;
   const { item, lang, canReply } = context;
@@ -77,15 +116,12 @@ function messageRow(row, message, context) {
   const { kind, text, files, conversationId, retraction, reaction } = message;
   const source = entry ? { ticketId: ticket?.ticketId, sequence: entry.sequence } : { conversationId };
   const shared = { name: authorName(row, context), kind, text, lang, wallMs, files, ...source };
-  if (message.isNote) return html`<${NoteRow} key=${key} ...${shared} />`;
+  const menu = messageMenu(row, message, context);
+  if (message.isNote)
+    return html`<${NoteRow} key=${key} rowKey=${key} ...${shared} beside=${menu} children=${changeMark(entry)} />`;
   const delivery = deliveryOf(row, context);
-  const split =
-    ticket &&
-    canReply &&
-    kind === "KIND_CUSTOMER" &&
-    html`<button type="button" class="btn small square ghost split" aria-label=${tickets("split")} title=${tickets("split")}
-      onClick=${() => askForSplit(ticket.ticketId, entry ?? message)}>${icon("split")}</button>`;
   const after = [
+    changeMark(entry),
     retraction && html`<p class="xs medium">${t(`retraction-${retraction}`)}</p>`,
     reaction &&
       html`<p class="reaction" role="img" aria-label=${t("reactedWith", { emoji: reaction })}>${excerpt(reaction, 16)}</p>`,
@@ -94,14 +130,14 @@ function messageRow(row, message, context) {
       (delivery.state === "held" || delivery.state === "failed") &&
       html`<${ReplyActions} ticket=${ticket} entry=${entry} canReply=${canReply} />`,
   ].filter(Boolean);
-  return html`<${MessageRow} key=${key} ...${shared} ...${delivery} reading=${readingOf(row, context)} isRetracted=${!!retraction}
-    before=${entry && relationNote(entry, context)} beside=${split} children=${after.length > 0 ? after : undefined} />`;
+  return html`<${MessageRow} key=${key} rowKey=${key} ...${shared} ...${delivery} reading=${readingOf(row, context)} isRetracted=${!!retraction}
+    before=${entry && relationNote(entry, context)} beside=${menu} children=${after.length > 0 ? after : undefined} />`;
 }
 
 /** @param {Row} row @param {Context} context */
 function renderRow(row, context) {
   const { key, wallMs, entry, message, change } = row;
-  const { item, rows, mails, canReply } = context;
+  const { item, mails, canReply } = context;
   const { ticket } = item;
   if (change) return html`<${EventRow} key=${key} change=${change} wallMs=${wallMs} isCall=${isPhoneItem(item)} />`;
   if (!message) {
@@ -109,19 +145,21 @@ function renderRow(row, context) {
     return ticket && entry && html`<${HistoryEntry} key=${key} ticket=${ticket} entry=${entry} entries=${entries} />`;
   }
   if (!ticket || !entry?.mail) return messageRow(row, message, context);
-  const newest = rows.findLast((other) => other.message && !isRoutineMail(other));
-  const isNewest = message.kind === "KIND_CUSTOMER" && row === newest;
-  return html`<${MailCard} key=${key} ticket=${ticket} entry=${entry} mail=${entry.mail} startsOpen=${mails.has(key)} isNewest=${isNewest}
+  return html`<${MailCard} key=${key} rowKey=${key} ticket=${ticket} entry=${entry} mail=${entry.mail} startsOpen=${mails.has(key)} moreItems=${redactionItems(ticket, row)}
     canReply=${canReply} reading=${readingOf(row, context)} />`;
 }
 
 /** @param {{chat: Row[], context: Context}} props */
 function FoldedChat({ chat, context }) {
-  const [isShown, setShown] = useState(false);
   const messages = chat.filter(({ message }) => message && !message.isNote);
   const staff = messages.findLast(({ message }) => message?.kind === "KIND_AGENT");
   const last = messages.at(-1);
-  return html`<button type="button" class="fold" aria-expanded=${isShown} onClick=${() => setShown(!isShown)}>
+  // The folded chat quotes its last message, and must not hide another that is unread.
+  const [isShown, setShown] = useState(() => {
+    const unread = unreadKeys(context.item, context.rows);
+    return messages.some((row) => row !== last && unread.includes(row.key));
+  });
+  return html`<button type="button" class="fold" data-row=${isShown ? undefined : last?.key} aria-expanded=${isShown} onClick=${() => setShown(!isShown)}>
       <span class="tile accent">${icon("message-square")}</span>
       <b>${staff ? t("chatWith", { name: authorName(staff, context) }) : t("earlierChat")}</b>
       <span class="clip grow muted"> ${t("messageCount", { count: messages.length })} · <q>${plain(excerpt(last?.message?.text ?? ""))}</q></span>
@@ -142,31 +180,60 @@ function unsentRow({ id, requestId, mode, text, files, request }, lang) {
 /** @param {Row | import("./rows.js").Fold} row */
 const startMs = (row) => Number(("chat" in row ? row.chat[0] : row)?.wallMs);
 
-/** Use one instance for each of the agent's conversations. @param {Props & {onShowEarlier: () => void}} props */
-export function Timeline({ onShowEarlier, ...props }) {
+/** @typedef {Row | import("./rows.js").Fold | import("../voice/model.js").Stretch | Unsent} Shown */
+
+/** @param {Shown} entry */
+function keyOf(entry) {
+  if ("requestId" in entry) return messageKey(entry.requestId);
+  return "steps" in entry ? `s ${entry.call.callId} ${entry.steps[0]?.wallMs}` : entry.key;
+}
+
+/** Returns true if an entry is the row with this key, or has folded it. @param {Shown} entry @param {string} [key] */
+const hasRow = (entry, key) => ("chat" in entry ? entry.chat : [entry]).some((row) => keyOf(row) === key);
+/** @param {Shown} entry */
+const isLong = (entry) => "entry" in entry && !!entry.entry?.mail && !isRoutineMail(entry);
+
+/**
+ * Returns the key of the first unread message, or else of the last one. It is chosen again as the ticket and the stream
+ * arrive, but not because the reader has read it.
+ * @param {Props} props @param {boolean} isCurrent False while the ticket is that of an earlier visit.
+ */
+function useStartKey({ item, rows }, isCurrent) {
+  const unread = useMemo(() => ({ key: /** @type {string | undefined} */ (undefined) }), []);
+  return useMemo(() => {
+    const candidates = [unread.key, unreadKeys(item, rows)[0]];
+    unread.key = rows.find(({ key }) => candidates.includes(key))?.key;
+    return unread.key ?? lastMessageKey(rows);
+  }, [!item.page, isCurrent, !(item.work ?? item.watched)?.items.length]);
+}
+
+/** Use one instance for each of the agent's conversations. @param {Props & {isCurrent: boolean, onShowEarlier: () => void}} props */
+export function Timeline({ isCurrent, onShowEarlier, ...props }) {
   const { item, rows, hasLeft } = props;
-  const { page, ticket, work } = item;
+  const { page, ticket, work, watched } = item;
   const state = { isOpen: isOpen(work), canReply: props.canReply };
   const { readings, entryReadings, bar } = useTranslation(work?.id ?? "", work?.items ?? NO_ITEMS, state, page);
-  const conversationId = work?.id ?? ticket?.conversationId ?? "";
+  const conversationId = work?.id ?? (ticket?.conversationId || watched?.id) ?? "";
+  const storedReadings = useStoredReadings(watched);
   const conversationSequence = work ? saved(work.id, "customerRead") : 0;
   const lastQuestion = rows.findLastIndex(({ message }) => message?.kind === "KIND_CUSTOMER");
+  const startKey = useStartKey(props, isCurrent);
   /** @type {Context} */
   const context = {
     ...props,
-    readings,
+    readings: watched ? storedReadings : readings,
     entryReadings,
     lang: work?.summary.language ?? ticket?.language ?? "",
     reader: { hasLeft, conversationId, conversationSequence, sequence: ticket?.customerReadSequence ?? 0 },
     answered: new Set(rows.slice(0, Math.max(0, lastQuestion))),
-    mails: openMails(rows),
+    mails: openMails(rows).add(startKey ?? ""),
   };
   const stored = new Set(rows.map(({ key }) => key));
   const unsent = [...unsentIn(work?.id ?? ""), ...unsentIn(ticket?.ticketId ?? "")].filter(
     ({ requestId, sequence = Infinity }) =>
       !stored.has(messageKey(requestId)) && sequence > (ticket?.lastSequence ?? 0),
   );
-  /** @param {Row | import("./rows.js").Fold | import("../voice/model.js").Stretch | Unsent} entry */
+  /** @param {Shown} entry */
   function render(entry) {
     if ("requestId" in entry) return unsentRow(entry, context.lang);
     if ("steps" in entry) return callCard(entry);
@@ -174,12 +241,17 @@ export function Timeline({ onShowEarlier, ...props }) {
       ? html`<${FoldedChat} key=${entry.key} chat=${entry.chat} context=${context} />`
       : renderRow(entry, context);
   }
-  const calls = useCalls(isPhoneItem(item) ? [...(ticket?.conversationIds ?? []), conversationId] : [], rows.length);
+  const calls = useCalls(
+    isPhoneItem(item) ? [...(ticket?.conversationIds ?? []), conversationId] : [],
+    `${rows.length} ${watched?.conversation.state}`,
+  );
   const shown = withCalls(foldChats(rows, conversationId), calls.calls, startMs);
+  const start = shown.find((entry) => hasRow(entry, startKey));
   const earlier =
     page?.hasEarlierEntries &&
     html`<button type="button" class="btn small earlier" onClick=${onShowEarlier}>${tickets("showEarlier")}</button>`;
-  return html`<${Log} label=${tickets("timeline")} entries=${[...shown, ...unsent]} render=${render}
+  return html`<${Log} label=${tickets("timeline")} entries=${[...shown, ...unsent]} render=${render} keyOf=${keyOf} isLong=${isLong}
+      startKey=${start && keyOf(start)}
       first=${html`<${ErrorBanner} error=${calls.calls.length === 0 ? calls.error : undefined} />${earlier}`}
       ownId=${unsent.at(-1)?.requestId} typing=${work?.isTyping ? excerpt(customerName(work.summary)) : undefined} />
     ${bar}`;

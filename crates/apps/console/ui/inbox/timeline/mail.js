@@ -11,7 +11,7 @@ import { toast, toastError } from "../../components/toast.js";
 import { fileList, stateMark, timestamp } from "../../components/transcript-rows.js";
 import { isImage, saveFile } from "../../lib/attachments.js";
 import { connection, newId } from "../../lib/connection.js";
-import { useAction } from "../../lib/hooks.js";
+import { useAction, useChange } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
 import { fetchSignedUrl } from "../../lib/ticket-files.js";
 import { focusRequest } from "../agent/actions.js";
@@ -88,6 +88,7 @@ function SenderNotices({ ticket, entry, mail: { from, replyTo, warning } }) {
 function Body(props) {
   const { ticket, entry, mail } = props;
   const query = useRead("TicketService/GetTicketMail", mail.hasHtml ? mailRequest(props) : undefined);
+  useChange(entry.redactions, query.reload);
   const [contents, setContents] = useState(/** @type {import("./frame.js").Contents | undefined} */ (undefined));
   const [showsRemoteImages, setShowsRemoteImages] = useState(false);
   const [showsHistory, setShowsHistory] = useState(false);
@@ -151,30 +152,32 @@ function menuItems(props, canReply) {
 }
 
 /**
- * A mail that `startsOpen` is never folded again except by the reader. The log scrolls to the start of the one that `isNewest`.
- * @param {Props & {startsOpen: boolean, isNewest: boolean, canReply: boolean, reading?: import("../../components/transcript-rows.js").Reading}} props
+ * A mail that `startsOpen` is never folded again except by the reader.
+ * @param {Props & {rowKey: string, startsOpen: boolean, moreItems: import("../../components/menu.js").MenuItems,
+ *   canReply: boolean, reading?: import("../../components/transcript-rows.js").Reading}} props
  */
-export function MailCard({ startsOpen, isNewest, canReply, reading, ...props }) {
+export function MailCard({ rowKey, startsOpen, moreItems, canReply, reading, ...props }) {
   const { ticket, entry, mail } = props;
   const [isOpen, setOpen] = useState(startsOpen);
   useEffect(() => void (startsOpen && setOpen(true)), [startsOpen]);
   const name = senderName(props);
   const { state, failure } = statusOf(entry.delivery);
-  const items = menuItems(props, canReply);
+  const items = [...menuItems(props, canReply), ...moreItems];
   const isDoubtful = mail.warning !== "SENDER_WARNING_UNSPECIFIED";
   const badges = html`${mail.automatic && html`<span class="badge">${t("automaticMail")}</span>`}
     ${mail.fromParticipant && html`<span class="badge warn">${t("otherParticipant")}</span>`}
     ${!entry.public && entry.actorKind === "ACTOR_KIND_CUSTOMER" && html`<span class="badge warn">${tickets("internal")}</span>`}
+    ${entry.redactions > 0 && html`<span class="badge outline">${t("redacted")}</span>`}
     ${mail.forwarded && html`<span class="badge outline">${t("forwarded")}</span>`}
     ${state && html`<span class="badge ${{ failed: "bad", held: "warn" }[String(state)] ?? (failure ? "warn" : "")}">${stateMark(state)}</span>`}`;
-  return html`<article class="mail-card ${isOpen ? "is-open" : ""}" aria-label=${t("mailFrom", { name })} data-start=${isNewest ? "" : undefined}>
+  return html`<article class="mail-card ${isOpen ? "is-open" : ""}" aria-label=${t("mailFrom", { name })} data-row=${rowKey}>
     <header class="row top">
       <button type="button" class="row grow" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
         <${Avatar} name=${name} size=${isOpen ? "" : "s"} />
         ${isOpen && html`<span class="muted sm">${t("from")}</span>`} <b class="clip">${plain(name)}</b>
         ${!isOpen && isDoubtful && html`<span class="badge warn">${icon("shield-alert")}${t("doubtfulSender")}</span>`}
         <span class="clip grow muted sm">${plain(isOpen ? (mail.from?.address ?? "") : entry.text.slice(0, 200))}</span>
-        ${!isOpen && entry.attachments.length > 0 && icon("paperclip", "s")}${badges}
+        ${!isOpen && entry.attachments.some((file) => !file.contentId) && icon("paperclip", "s")}${badges}
         <span class="muted sm">${timestamp(entry.wallMs)}</span>${!isOpen && icon("chevron-down", "s")}
       </button>
       ${isOpen && items.some(Boolean) && html`<${Menu} class="btn small square ghost" label=${t("mailActions")} items=${items}>${icon("ellipsis")}<//>`}

@@ -39,7 +39,7 @@ export function ReplyActions({ ticket: { ticketId }, entry, canReply }) {
     onClick=${() => action.run(() => step().catch(toastError))}>${label}</button>`;
   // The outbox knows only the original of a merged ticket's reply.
   if (entry.copiedFrom && state !== "REPLY_STATE_FAILED") return null;
-  if (undoLeftMs > 0) return button(t("undoSending"), () => undoMail(ticketId, entry));
+  if (undoLeftMs > 0) return button(t("undo"), () => undoMail(ticketId, entry));
   if (state === "REPLY_STATE_HELD")
     return button(common("cancel"), () => write("TicketService/CancelReply", { ticketId, sequence: entry.sequence }));
   const mayResend = state === "REPLY_STATE_FAILED" && entry.actorKind === "ACTOR_KIND_STAFF" && entry.public;

@@ -12,6 +12,7 @@
  * @property {string} conversationId The conversation in which it was written. May be empty.
  * @property {number} conversationSequence Its position in that conversation's transcript, or 0.
  * @property {api.Author} [author] Set for one from the stream.
+ * @property {number} [noteNumber] Set for a note from the stream.
  * @property {"edited" | "deleted"} [retraction] What the customer did to it later.
  * @property {string} [reaction] The customer's emoji on it.
  */
@@ -81,18 +82,15 @@ function itemRows({ id, items }, entries, cursor) {
   });
 }
 
-/** Returns the stream's notes that the ticket lacks. A note has no ID there, so each copy stands for one with its text. @param {Stream} stream @param {tickets.TicketEntry[]} entries @returns {Row[]} */
+/** Returns the stream's notes that the ticket lacks. @param {Stream} stream @param {tickets.TicketEntry[]} entries @returns {Row[]} */
 function noteRows({ id, notes }, entries) {
-  const copies = entries.filter((entry) => entry.conversationId === id && !entry.public).map(({ text }) => text.trim());
+  const copied = new Set(entries.filter((entry) => entry.conversationId === id).map(({ number }) => number));
   return notes.flatMap(({ number, wallMs, author, text }) => {
-    const at = copies.indexOf(text.trim());
-    if (at >= 0) {
-      copies.splice(at, 1);
-      return [];
-    }
+    const noteNumber = Number(number);
+    if (copied.has(noteNumber)) return [];
     const kind = author?.kind ?? "KIND_AGENT";
-    const message = { kind, author, text, files: [], isNote: true, conversationId: id, conversationSequence: 0 };
-    return [{ key: `n ${number}`, wallMs, message }];
+    const place = { conversationId: id, conversationSequence: 0, noteNumber };
+    return [{ key: `n ${number}`, wallMs, message: { kind, author, text, files: [], isNote: true, ...place } }];
   });
 }
 
@@ -102,9 +100,10 @@ function noteRows({ id, notes }, entries) {
  */
 export function mergeRows(page, stream) {
   const entries = page?.entries ?? [];
-  // Every conversation creates a ticket, which is not worth a line.
+  // Every conversation creates a ticket, which is not worth a line. A note shows its own changes.
   const isSilent = (/** @type {tickets.TicketEntry} */ { kind }) =>
-    kind === "ENTRY_KIND_CREATED" && page?.ticket.source === "TICKET_SOURCE_CONVERSATION";
+    kind === "ENTRY_KIND_NOTE_CHANGED" ||
+    (kind === "ENTRY_KIND_CREATED" && page?.ticket.source === "TICKET_SOURCE_CONVERSATION");
   const stored = applyRelations(entries.filter((entry) => !isSilent(entry)).map(entryRow));
   if (!stream) return stored;
   const cursor = page?.ticket.conversationId === stream.id ? Number(page.ticket.conversationSequence) : 0;
@@ -149,11 +148,23 @@ export function foldChats(rows, currentId) {
   return folded;
 }
 
+/** Returns true if a translation was made before its message was redacted. @param {string} text @param {string} translation */
+export function predatesRedaction(text, translation) {
+  const marks = (/** @type {string} */ marked) => marked.match(/█+/g)?.length ?? 0;
+  return marks(translation) < marks(text);
+}
+
 /** Returns true for a mail that no person wrote and that needs no attention, such as an acknowledgment. @param {Row} row */
 export function isRoutineMail({ entry }) {
   if (!entry?.mail) return false;
   const isStuck = ["REPLY_STATE_HELD", "REPLY_STATE_FAILED"].includes(entry.delivery?.state ?? "");
   return entry.mail.automatic || (entry.actorKind === "ACTOR_KIND_SYSTEM" && !isStuck);
+}
+
+/** Returns the key of the last message that is neither a note nor routine, or else of the last note. @param {Row[]} rows */
+export function lastMessageKey(rows) {
+  const written = rows.filter((row) => row.message && !isRoutineMail(row));
+  return (written.findLast(({ message }) => !message?.isNote) ?? written.at(-1))?.key;
 }
 
 /** Returns the keys of the mails that start open: the newest, the unanswered, and those that have not arrived. @param {Row[]} rows */

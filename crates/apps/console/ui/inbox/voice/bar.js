@@ -1,15 +1,17 @@
 // The bar of the user's call, which is above every screen.
 
 import { useCommands } from "../../app/commands.js";
+import { useShortcuts } from "../../app/shortcuts.js";
 import { icon } from "../../components/icon.js";
 import { errorText } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
 import { useAction, useTick } from "../../lib/hooks.js";
+import { ariaKeys, keyNames } from "../../lib/keys.js";
 import { queueName } from "../../lib/names.js";
 import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
 import { findWork } from "../agent/store.js";
-import { minePath } from "../paths.js";
+import { itemPath, minePath } from "../paths.js";
 import { draftKey } from "../saved.js";
 import { control, leave, phoneDialog } from "./actions.js";
 import { audioState, claim, hasConnected, link, obstacle, place, rejoin, toggleMute } from "./audio.js";
@@ -19,12 +21,12 @@ import { isMonitoring, statusOf } from "./model.js";
 
 /** @typedef {import("./model.js").Current} Current */
 /**
- * A button of the bar. Alt+Shift and `key` press it, also in a text field.
+ * A button of the bar. Its shortcut also works while a dialog is open.
  * @typedef {object} Control
  * @property {string} label
  * @property {import("../../components/icon.js").IconName} icon
  * @property {() => unknown} run
- * @property {string} [key]
+ * @property {import("../../lib/keys.js").Shortcut} [key]
  * @property {boolean} [isPressed]
  * @property {string} [style] Further classes.
  */
@@ -55,11 +57,11 @@ function agentControls(call, run) {
     {
       label: t("hold"),
       icon: "pause",
-      key: "H",
+      key: "holdCall",
       isPressed: held,
       run: send(held ? "CALL_ACTION_RESUME" : "CALL_ACTION_HOLD"),
     },
-    { label: t("transfer"), icon: "phone-forwarded", key: "T", run: opening("transfer") },
+    { label: t("transfer"), icon: "phone-forwarded", key: "transferCall", run: opening("transfer") },
   ];
 }
 
@@ -74,11 +76,11 @@ function controlsOf(current, run, runEnding) {
   /** @type {(Control | false)[]} */
   const controls = [
     place.value === "elsewhere" && { label: t("useThisTab"), icon: "monitor", run: () => rejoin(current, true) },
-    maySpeak && { label: t("mute"), icon: "mic-off", key: "M", isPressed: claim.value.isMuted, run: toggleMute },
+    maySpeak && { label: t("mute"), icon: "mic-off", key: "mute", isPressed: claim.value.isMuted, run: toggleMute },
     ...(isAgent ? agentControls(call, run) : []),
-    isAgent && isHere && { label: t("keypad"), icon: "grip", key: "K", run: opening("keypad") },
+    isAgent && isHere && { label: t("keypad"), icon: "grip", key: "keypad", run: opening("keypad") },
     { label: t("settings"), icon: "headset", style: "square", run: opening("settings") },
-    { label: t(isAgent ? hangUp : "leave"), icon: "phone-off", key: "E", style: "danger", run: end },
+    { label: t(isAgent ? hangUp : "leave"), icon: "phone-off", key: "hangUp", style: "danger", run: end },
   ];
   return controls.filter((shown) => !!shown);
 }
@@ -87,26 +89,14 @@ function controlsOf(current, run, runEnding) {
 function useKeys(controls) {
   const latest = useRef(controls);
   latest.current = controls;
-  useLayoutEffect(() => {
-    /** @param {KeyboardEvent} event */
-    function onKeyDown(event) {
-      if (!event.altKey || !event.shiftKey || event.ctrlKey || event.metaKey || event.repeat) return;
-      // With these modifiers, a Mac reports another character.
-      const letter = /^[A-Z]$/i.test(event.key) ? event.key.toUpperCase() : event.code.replace("Key", "");
-      const pressed = latest.current.find(({ key }) => key === letter);
-      if (!pressed) return;
-      event.preventDefault();
-      pressed.run();
-    }
-    addEventListener("keydown", onKeyDown, { capture: true });
-    return () => removeEventListener("keydown", onKeyDown, { capture: true });
-  }, []);
+  const handlers = Object.fromEntries(controls.flatMap(({ key, run }) => (key ? [[key, run]] : [])));
+  useShortcuts(handlers, { worksInDialogs: true });
   const commands = controls
     .filter(({ style }) => style !== "square")
     .map(({ label, key }) => ({
       id: `call ${label}`,
       label: t("callCommand", { action: label }),
-      shortcut: key && `Alt Shift ${key}`,
+      shortcut: key && keyNames(key),
       run: () => latest.current.find((other) => other.label === label)?.run(),
     }));
   useCommands(commands, [JSON.stringify(commands)]);
@@ -114,9 +104,8 @@ function useKeys(controls) {
 
 /** @param {Control} shown */
 function button({ label, icon: name, run, key, isPressed, style = "" }) {
-  const keys = key && `Alt+Shift+${key}`;
-  return html`<button key=${label} type="button" class="btn ${style}" aria-pressed=${isPressed} aria-keyshortcuts=${keys}
-    title=${keys ? `${label} (${keys})` : label} onClick=${run}>${icon(name)}<span class="label">${label}</span></button>`;
+  return html`<button key=${label} type="button" class="btn ${style}" aria-pressed=${isPressed} aria-keyshortcuts=${key && ariaKeys(key)}
+    title=${key ? `${label} (${keyNames(key)})` : label} onClick=${run}>${icon(name)}<span class="label">${label}</span></button>`;
 }
 
 /** @param {{current: Current}} props */
@@ -126,7 +115,7 @@ function Caller({ current: { call, listedIn } }) {
   const name = summary?.customerDisplayName || call.number || anonymous;
   const ticketId = draftKey(listedIn);
   const facts = [name !== call.number && call.number, queueName(summary?.queue), ticketId !== listedIn && ticketId];
-  return html`<a class="row caller" href=${isMonitoring(call) ? `/conversations/${listedIn}` : minePath(listedIn)}>
+  return html`<a class="row caller" href=${isMonitoring(call) ? itemPath(listedIn) : minePath(listedIn)}>
     <span class="tile ${call.held ? "warn" : "ok"}">${icon(isMonitoring(call) ? "ear" : "phone-call")}</span>
     <div>
       <p class="clip"><b>${plain(name)}</b></p>

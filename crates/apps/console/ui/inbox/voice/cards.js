@@ -145,8 +145,9 @@ export function PausedWork({ conversationId }) {
   </div>`;
 }
 
-/** Lets a supervisor listen or whisper while an agent talks. @param {{conversation: api.ConversationSummary, calls: voice.Call[]}} props */
-export function MonitorButtons({ conversation, calls }) {
+/** Lets a supervisor listen or whisper while an agent talks. @param {{conversation: api.ConversationSummary}} props */
+export function MonitorButtons({ conversation }) {
+  const { calls } = useCalls([conversation.conversationId], conversation.state, true);
   const action = useAction();
   const call = calls.find(({ state }) => state === "CALL_STATE_TALKING");
   const own = current.value?.call;

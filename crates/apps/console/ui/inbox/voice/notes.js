@@ -4,7 +4,8 @@ import { newId } from "../../lib/connection.js";
 import { withMentionHandles } from "../../lib/names.js";
 import { isOpen } from "../agent/work.js";
 import { drained, enqueue, toConversation } from "../composer/outbox.js";
-import { draftFiles, draftKey, hasDraft, saved, setDraft, setDraftFiles } from "../saved.js";
+import { markSent } from "../composer/sync.js";
+import { discardDraft, draftFiles, draftKey, hasDraft, saved } from "../saved.js";
 import { isEndedByErasure } from "./erased.js";
 import { isPhoneLine } from "./softphone.js";
 
@@ -18,8 +19,8 @@ export function postCallNotes(work) {
   if (isOpen(work) && files.length === 0) enqueue(toConversation(work, "note", text, requestId));
   else if (ticketId) enqueue({ id: ticketId, requestId, mode: "note", text, files, request });
   else return;
-  setDraft(id, "note", "");
-  setDraftFiles(id, "note", []);
+  discardDraft(id, "note");
+  markSent(id, "note", requestId, false);
 }
 
 /** Posts the notes, and waits until the cluster has them. @param {import("../agent/work.js").Work} work @throws {ApiError} */

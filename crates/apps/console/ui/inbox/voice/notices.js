@@ -1,15 +1,16 @@
 // The bars before and after a call: an offer outside the inbox, and the result of a call that failed.
 
+import { useShortcuts } from "../../app/shortcuts.js";
 import { icon } from "../../components/icon.js";
 import { plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
 import { useAction } from "../../lib/hooks.js";
+import { ariaKeys } from "../../lib/keys.js";
 import { queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
 import { decline } from "../agent/actions.js";
 import { offerTitle } from "../agent/work.js";
 import { t as inbox } from "../messages.js";
-import { useShortcuts } from "../shortcuts.js";
 import { answer, callAgain, canDial } from "./actions.js";
 import { phoneOfferKind } from "./labels.js";
 import { t } from "./messages.js";
@@ -21,7 +22,7 @@ export function IncomingCall({ offer }) {
   const action = useAction();
   const run = (/** @type {(offer: api.Offer) => Promise<unknown>} */ how) => () =>
     action.run(() => how(offer).catch(toastError));
-  useShortcuts({ "alt+y": run(answer) });
+  useShortcuts({ accept: run(answer) });
   const { conversation } = offer;
   return html`<section class="callbar" data-theme="dark" aria-label=${t("incoming")}>
     <span class="tile ok ringing">${icon("phone-incoming")}</span>
@@ -29,7 +30,7 @@ export function IncomingCall({ offer }) {
       <p class="clip"><b>${offerTitle(conversation)}</b></p>
       <p class="clip soft sm">${queueName(conversation?.queue)}</p>
     </div>
-    <button type="button" class="btn primary" aria-busy=${action.busy} aria-keyshortcuts="Alt+Y" onClick=${run(answer)}>
+    <button type="button" class="btn primary" aria-busy=${action.busy} aria-keyshortcuts=${ariaKeys("accept")} onClick=${run(answer)}>
       ${icon("phone")}${phoneOfferKind(conversation) === "callback" ? inbox("accept") : t("answer")}
     </button>
     <button type="button" class="btn" onClick=${run(decline)}>${inbox("decline")}</button>

@@ -28,8 +28,9 @@ export async function refreshSoftphone(options) {
 export const isPhoneLine = (account) => !!softphone.value?.accounts.includes(account ?? "");
 
 /** Returns true if what is open is a call, a callback or a voicemail. @param {import("../ticket/page.js").Item} item */
-export function isPhoneItem({ ticket, work }) {
-  return work ? isPhoneLine(work.summary.account) : ticket?.channel === "TICKET_CHANNEL_PHONE";
+export function isPhoneItem({ ticket, work, watched }) {
+  const conversation = work?.summary ?? (ticket ? undefined : watched?.conversation);
+  return conversation ? isPhoneLine(conversation.account) : ticket?.channel === "TICKET_CHANNEL_PHONE";
 }
 
 /** Returns what a new `AudioLink` needs. */

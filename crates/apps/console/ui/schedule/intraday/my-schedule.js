@@ -1,6 +1,7 @@
 // The agent's screen: two weeks of published shifts, requests, and the calendar feed.
 
 import { me } from "../../app/session.js";
+import { AddressWarning } from "../../cluster/address-warning.js";
 import { Dialog } from "../../components/dialog.js";
 import { Checkbox, Field, Select } from "../../components/field.js";
 import { Copyable } from "../../components/form-dialogs.js";
@@ -92,6 +93,7 @@ function FeedDialog({ url, onChange, onClose }) {
   const set = (/** @type {boolean} */ enabled) =>
     connection.call("IntradayService/SetCalendarFeed", { requestId: newId(), enabled }).then(onChange, toastError);
   return html`<${Dialog} title=${t("feed")} description=${t("feedHelp")} onClose=${onClose}>
+    <${AddressWarning} />
     ${url && html`<${Copyable} key=${url} label=${t("feed")} text=${url} />`}
     <p class="row">
       <button type="button" class="btn" onClick=${() => set(true)}>${icon("link")}${t(url ? "replaceLink" : "createLink")}</button>

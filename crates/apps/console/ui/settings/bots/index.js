@@ -1,19 +1,18 @@
 // Each channel account's bot.
 
 import { field } from "../../components/draft.js";
+import { icon } from "../../components/icon.js";
 import { languageField } from "../../components/languages.js";
-import { badge, list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { Page, PageForm, useRevisionDraft } from "../../components/page.js";
+import { PageForm, PageSection, useRevisionDraft } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../../lib/i18n.js";
-import { accountName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
-import { loadRouting, namesIn } from "../routing/config.js";
+import { settingPath } from "../search/reveal.js";
 import { TryWidgetLink, loadWidget } from "../widgets.js";
 import { cleanField, fieldsField } from "./fields.js";
 import { t } from "./messages.js";
@@ -22,13 +21,12 @@ import { TestPanel } from "./trial.js";
 
 /** @typedef {Partial<bots.Bot> & {fields: bots.BotField[]}} Form */
 
-const PATH = "/settings/bots";
 const KINDS = LISTS["bots.BotKind"];
 const NUMBERS = /** @type {const} */ (["thresholdPercent", "timeoutMs", "replyTokensMax", "conversationTokensMax"]);
 
 /** @param {bots.Bot} [bot] */
 const kindOf = (bot) => KINDS.find((kind) => kind === bot?.kind) ?? KINDS[0];
-const loadBots = async () => (await connection.call("BotService/ListBots", {})).bots;
+export const loadBots = async () => (await connection.call("BotService/ListBots", {})).bots;
 
 /** @param {bots.Bot} [bot] @returns {Form} */
 function toForm(bot) {
@@ -128,7 +126,7 @@ function BotForm(props) {
 }
 
 /** @param {{account: string}} props */
-function BotPage({ account }) {
+export function Bot({ account }) {
   async function load() {
     const stored = (await loadBots()).find((other) => other.account === account);
     return { revision: stored?.revision ?? "0", settings: toForm(stored?.bot) };
@@ -138,44 +136,18 @@ function BotPage({ account }) {
     connection.call("BotService/SetBot", { requestId: newId(), account, bot: fromForm(form), revision });
   const query = useQuery(() => Promise.all([load(), loadWidget(account)]), [account]);
   const canTry = query.data?.[0].settings.enabled && query.data[1].settings?.enabled;
-  return html`<${Page} title=${accountName(account)} parent=${{ href: PATH, title: t("bots") }} actions=${canTry && html`<${TryWidgetLink} account=${account} />`}>
+  return html`<div class="row"><p class="soft grow">${t("botsText")}</p>${canTry && html`<${TryWidgetLink} account=${account} />`}</div>
     ${whenLoaded(
       query,
       ([initial]) => html`<div class="bot-layout">
         <${BotForm} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />
         <${TestPanel} account=${account} isLlm=${initial.settings.kind === "BOT_KIND_LLM"} />
       </div>`,
-    )}
-  <//>`;
+    )}`;
 }
 
-function BotList() {
-  const query = useQuery(async () => {
-    const [{ config }, stored] = await Promise.all([loadRouting(), loadBots()]);
-    return namesIn(config, "channel_account").map((account) => ({
-      account,
-      bot: stored.find((other) => other.account === account)?.bot,
-    }));
-  }, []);
-  return html`<${Page} title=${t("bots")} text=${t("botsText")}>
-    ${whenLoaded(query, (rows) =>
-      list({
-        label: t("bots"),
-        rows,
-        name: ({ account }) => accountName(account),
-        href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
-        columns: [
-          [shared("channelAccount"), ({ account }) => accountName(account)],
-          [shared("status"), ({ bot }) => (bot?.enabled ? badge(shared("on"), "ok") : badge(shared("off")))],
-          [t("kind"), ({ bot }) => (bot ? t(kindOf(bot)) : "")],
-        ],
-        empty: { icon: "bot", title: shared("nothingYet"), text: t("noAccounts") },
-      }),
-    )}
-  <//>`;
-}
-
-/** @param {{record?: string}} props */
-export function Bots({ record }) {
-  return record ? html`<${BotPage} account=${record} />` : html`<${BotList} />`;
+/** Leads to the bots, each of which belongs to a channel. */
+export function BotsLink() {
+  const link = html`<a class="btn" href=${settingPath("/settings/channels", "bot")}>${icon("bot")}${t("setUpBot")}</a>`;
+  return html`<${PageSection} title=${t("bots")} text=${t("botsText")} actions=${link} />`;
 }

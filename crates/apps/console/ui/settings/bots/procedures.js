@@ -7,7 +7,7 @@ import { icon } from "../../components/icon.js";
 import { languageField } from "../../components/languages.js";
 import { allPages, badge, list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { AddButton, Page, PageForm, useRevisionDraft } from "../../components/page.js";
+import { AddButton, Page, PageForm, PageSection, useRevisionDraft } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
@@ -28,7 +28,7 @@ import { titleOf } from "./words.js";
 /** @typedef {Omit<bots.Procedure, "dailyLimit"> & {dailyLimit?: number, apiKey?: string}} Form */
 /** @typedef {{settings: Form, revision: Int64}} Stored */
 
-const PATH = "/settings/procedures";
+const PATH = "/settings/ai/procedures";
 const METHODS = LISTS["bots.HttpMethod"];
 const STAFF_GROUPS = LISTS["bots.StaffGroup"];
 
@@ -220,14 +220,14 @@ function ProcedurePage({ name, start }) {
 }
 
 function Templates() {
-  return html`<h2>${t("fromTemplate")}</h2><ul class="channel-kinds" aria-label=${t("fromTemplate")}>${templates().map(
+  return html`<h3>${t("fromTemplate")}</h3><ul class="channel-kinds" aria-label=${t("fromTemplate")}>${templates().map(
     ({ id, icon: name, procedure }) => html`<li><a class="card" href="${PATH}?new=${id}">
       <span class="tile accent">${icon(name)}</span><strong>${titleOf(procedure)}</strong><span class="muted">${procedure.description}</span>
     </a></li>`,
   )}</ul>`;
 }
 
-function ProcedureList() {
+export function ProcedureList() {
   const query = useQuery(loadProcedures, []);
   /** @param {Stored} stored */
   const toggle = ({ settings, revision }) =>
@@ -245,7 +245,7 @@ function ProcedureList() {
   const access = (procedure) =>
     t(isChange(procedure) ? "accessChange" : procedure.allowUnverified ? "accessAnyone" : "accessVerified");
   const add = html`<${AddButton} label=${t("addProcedure")} onClick=${() => navigate(`${PATH}?new=blank`)} />`;
-  return html`<${Page} title=${t("procedures")} text=${t("proceduresText")} actions=${add}>
+  return html`<${PageSection} title=${t("procedures")} text=${t("proceduresText")} actions=${add}>
     ${whenLoaded(query, (rows) =>
       list({
         label: t("procedures"),
@@ -270,10 +270,9 @@ function ProcedureList() {
 }
 
 /** @param {{record?: string}} props */
-export function Procedures({ record }) {
+export function ProcedureEditor({ record }) {
   const templateId = route.value.query.get("new");
   if (record) return html`<${ProcedurePage} name=${record} />`;
-  if (!templateId) return html`<${ProcedureList} />`;
   const start = templates().find(({ id }) => id === templateId)?.procedure ?? BLANK_PROCEDURE;
   return html`<${ProcedurePage} start=${start} />`;
 }

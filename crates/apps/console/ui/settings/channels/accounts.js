@@ -8,7 +8,7 @@ import { connection } from "../../lib/connection.js";
 import { deriveId, optionsFor, queueName, saveName } from "../../lib/names.js";
 import { namesIn } from "../routing/config.js";
 import { saveRouting } from "../routing/save.js";
-import { setRights } from "../users.js";
+import { setRights } from "../people/rights.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../../components/draft.js").Change} Change */
@@ -17,7 +17,7 @@ export const PATH = "/settings/channels";
 const FIRST_QUEUE = "support";
 
 /** @param {string} account */
-export const channelPath = (account) => `${PATH}/${encodeURIComponent(account)}`;
+export const channelPath = (account, tab = "") => `${PATH}/${encodeURIComponent(account)}${tab && `/${tab}`}`;
 
 /** Returns the name by which people know a channel type or a provider, such as `WhatsApp`. @param {string} type */
 export const typeName = (type) => t.optional(`type-${type}`) ?? channelTypeName(type);
@@ -27,6 +27,17 @@ const typeOf = (kind) => (kind === "chat" ? "web" : kind);
 
 /** Returns true if a channel type, such as `web` or `web-shop`, is of a kind. @param {unknown} type @param {string} kind */
 export const isOfKind = (type, kind) => String(type).split("-")[0] === typeOf(kind);
+
+/** Returns which form fits a channel. @param {channels.Channel} channel */
+export function kindOf({ adapter, channel, email }) {
+  if (adapter) return email && adapter !== "simulated" ? "email" : "provider";
+  if (isOfKind(channel, "email")) return "email";
+  if (isOfKind(channel, "voice")) return "line";
+  return isOfKind(channel, "chat") ? "chat" : "unconnected";
+}
+
+/** Returns true if a channel's customers can ask for a call. @param {channels.Channel} channel */
+export const offersCallbacks = (channel) => ["chat", "unconnected"].includes(kindOf(channel));
 
 /** @param {unknown} config @param {"email" | "chat"} kind */
 export function accountsOf(config, kind) {

@@ -1,7 +1,7 @@
 // The limits for files in conversations.
 
 import { field } from "../../components/draft.js";
-import { Page, RevisionForm } from "../../components/page.js";
+import { PageSection, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
@@ -89,7 +89,7 @@ export function Attachments() {
       ],
     },
   ];
-  return html`<${Page} title=${t("attachments")} text=${t("attachmentsText")}>
+  return html`<${PageSection} title=${t("attachments")} text=${t("attachmentsText")}>
     ${whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} groups=${groups} initial=${initial} load=${load} save=${save} />`)}
   <//>`;
 }

@@ -3,7 +3,7 @@
 import { field } from "../../components/draft.js";
 import { showForm } from "../../components/form-dialogs.js";
 import { list, usePages } from "../../components/list.js";
-import { AddButton, Page } from "../../components/page.js";
+import { AddButton, PageSection } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { addressText } from "../../customers/summary.js";
@@ -86,7 +86,7 @@ export function Blocks() {
   );
   const { data: active } = useRouting();
   const add = html`<${AddButton} label=${t("addBlock")} onClick=${() => addBlock(active?.config, query.reload)} />`;
-  return html`<${Page} title=${t("blocks")} text=${t("blocksText")} actions=${add}>
+  return html`<${PageSection} title=${t("blocks")} text=${t("blocksText")} actions=${add}>
     ${whenLoaded(query, ({ blocks }) =>
       list({
         label: t("blocks"),

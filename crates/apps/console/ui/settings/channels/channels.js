@@ -2,6 +2,7 @@
 
 import { t as app } from "../../app/messages.js";
 import { navigate, route } from "../../app/router.js";
+import { AddressWarning } from "../../cluster/address-warning.js";
 import { Copyable, confirmAction } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
@@ -14,20 +15,25 @@ import { refreshAccounts } from "../../inbox/channels.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, queueName, siteName } from "../../lib/names.js";
-import { html, useState } from "../../lib/preact.js";
-import { t as shared } from "../messages.js";
+import { html } from "../../lib/preact.js";
+import { SurveySettings } from "../../surveys/settings.js";
+import { Bot, loadBots } from "../bots/index.js";
 import { SignInAgain } from "../email/problems.js";
+import { MailboxSignature } from "../email/signature.js";
+import { t as shared } from "../messages.js";
 import { loadRouting } from "../routing/config.js";
 import { t as routing } from "../routing/messages.js";
 import { announce, saveRouting } from "../routing/save.js";
-import { linePath } from "../voice/index.js";
+import { LineForm } from "../voice/line.js";
 import { t as voice } from "../voice/messages.js";
 import { WidgetForm, loadWidget } from "../widgets.js";
-import { PATH, accountsOf, channelPath, isOfKind, queueOf, typeName } from "./accounts.js";
+import { PATH, accountsOf, channelPath, isOfKind, kindOf, offersCallbacks, queueOf, typeName } from "./accounts.js";
 import { AddChannel } from "./add.js";
+import { Callback } from "./callbacks.js";
 import { EmailForm } from "./email.js";
 import { channelGroups, fromForm, toForm } from "./form.js";
 import { SiteStates, healthBadge, testChannel, toggleChannel } from "./health.js";
+import { Hotline, loadHotlines } from "./hotlines.js";
 import { t } from "./messages.js";
 import { Workload } from "./workload.js";
 
@@ -35,13 +41,6 @@ const REFRESH_MS = 3_000;
 
 /** @param {channels.Channel} channel */
 const nameOf = ({ account }) => accountName(account);
-
-/** Returns which form fits a channel. @param {channels.Channel} channel */
-function kindOf({ adapter, channel, email }) {
-  if (adapter) return email && adapter !== "simulated" ? "email" : "provider";
-  if (isOfKind(channel, "email")) return "email";
-  return isOfKind(channel, "chat") ? "chat" : "unconnected";
-}
 
 /** @param {string} account */
 const deleteSettings = (account) => connection.call("ChannelService/DeleteChannel", { requestId: newId(), account });
@@ -92,12 +91,12 @@ function siteBadges({ sites, health }) {
   return html`<span class="badges">${sites.map(({ site, health }) => healthBadge(health, siteName(site)))}</span>`;
 }
 
-/** Returns the routing configuration, and the accounts whose chat widget is on. */
+/** Returns the routing configuration, the bots, and the accounts whose chat widget is on. */
 async function loadDetails() {
-  const { config } = await loadRouting();
+  const [{ config }, bots] = await Promise.all([loadRouting(), loadBots()]);
   const chats = accountsOf(config, "chat");
   const widgets = await Promise.all(chats.map((account) => loadWidget(account)));
-  return { config, liveChats: chats.filter((_, at) => widgets[at]?.settings?.enabled) };
+  return { config, bots, liveChats: chats.filter((_, at) => widgets[at]?.settings?.enabled) };
 }
 
 /** @param {channels.Channel} channel @param {string[] | undefined} liveChats */
@@ -112,6 +111,8 @@ function statusOf(channel, liveChats) {
 function ChannelList() {
   const query = useQuery(refreshAccounts, [], REFRESH_MS);
   const details = useQuery(loadDetails, []).data;
+  /** @param {string} account */
+  const hasBot = (account) => details?.bots.some((stored) => stored.account === account && stored.bot?.enabled);
   const add = html`<${AddButton} label=${t("addChannel")} onClick=${() => navigate(`${PATH}?new`)} />`;
   /** @type {import("../../components/list.js").Column<channels.Channel>[]} */
   const bySite = query.data?.some(({ sites }) => sites.length > 1) ? [[routing("sites"), siteBadges]] : [];
@@ -128,6 +129,7 @@ function ChannelList() {
           [t("blockKind"), (channel) => typeName(kindOf(channel) === "provider" ? channel.adapter : channel.channel)],
           [routing("queue"), ({ account }) => (details ? queueName(queueOf(details.config, account)) : "")],
           [shared("status"), (channel) => statusOf(channel, details?.liveChats)],
+          [t("bot"), ({ account }) => (hasBot(account) ? badge(shared("on"), "ok") : "")],
           ...bySite,
         ],
         actions: (channel) => [
@@ -168,31 +170,73 @@ function ChannelForm({ account, stored, onSaved }) {
   });
 }
 
-/** Settings that few people need. They load when they are unfolded. @param {{title: string, children: import("../../lib/preact.js").Children}} props */
-function Fold({ title, children }) {
-  const [isOpen, setOpen] = useState(false);
-  return html`<details class="fold" onToggle=${(/** @type {{currentTarget: HTMLDetailsElement}} */ event) => setOpen(event.currentTarget.open)}>
-    <summary>${title}</summary>${isOpen && children}
-  </details>`;
-}
+/** @typedef {{channel: channels.Channel, stored: channels.GetChannelResponse, reload: () => void}} Loaded */
 
-/** @param {{channel: channels.Channel, stored: channels.GetChannelResponse, reload: () => void}} props */
-function ChannelSettings({ channel, stored, reload }) {
+/** The first tab: how the channel is connected. @param {Loaded} props */
+function General({ channel, stored, reload }) {
   const { account } = channel;
   const kind = kindOf(channel);
-  const provider = html`<${ChannelForm} key="provider" account=${account} stored=${stored} onSaved=${reload} />`;
-  const widget = html`<${WidgetForm} key="widget" account=${account} onDone=${reload} />`;
-  const email = html`<${EmailForm} key="email" account=${account} onDone=${reload} />`;
-  const isVoice = isOfKind(channel.channel, "voice");
-  const phone = html`<p class="row">
-    <a class="btn" href=${linePath(account)}>${icon("phone-call")}${voice("editLine")}</a>
-    <a class="btn" href="/settings/hotlines">${icon("phone")}${t("hotlines")}</a>
-  </p>`;
+  function form() {
+    if (kind === "email") return html`<${EmailForm} key="email" account=${account} onDone=${reload} />`;
+    if (kind === "chat") return html`<${WidgetForm} key="widget" account=${account} onDone=${reload} />`;
+    if (kind === "line") return html`<${LineForm} key="line" account=${account} />`;
+    return html`<${ChannelForm} key="provider" account=${account} stored=${stored} onSaved=${reload} />`;
+  }
   return html`
-    ${kind === "email" ? email : kind === "chat" ? widget : isVoice && !channel.adapter ? phone : provider}
-    <${Fold} title=${t("queueAndWorkload")}><${Workload} account=${account} /><//>
-    ${kind === "email" && html`<${Fold} title=${shared("advancedSettings")}>${provider}<//>`}
-    ${kind === "unconnected" && !isVoice && html`<${Fold} title=${typeName("web")}>${widget}<//>`}`;
+    ${stored.settings && html`<${Panel} title=${t("health")} text=${t("healthText")}><${SiteStates} channel=${channel} /><//>`}
+    ${
+      stored.webhookUrls.length > 0 &&
+      html`<${Panel} title=${t("webhookUrls")} text=${t("webhookUrlsText")}>
+        <${AddressWarning} isSent />
+        ${stored.webhookUrls.map((url) => html`<${Copyable} key=${url} label=${url} text=${url} />`)}
+      <//>`
+    }
+    ${form()}`;
+}
+
+/**
+ * Returns the tabs that apply to a channel. An ID is the last segment of its tab's path.
+ * @param {Loaded} loaded @param {boolean} hasHotline
+ * @returns {[id: string, label: string, content: import("../../lib/preact.js").Children][]}
+ */
+function tabsOf(loaded, hasHotline) {
+  const { channel, stored, reload } = loaded;
+  const { account } = channel;
+  const kind = kindOf(channel);
+  const leave = () => navigate(channelPath(account));
+  /** @type {[id: string, applies: boolean, label: string, content: import("../../lib/preact.js").Children][]} */
+  const all = [
+    ["", true, t("general"), html`<${General} ...${loaded} />`],
+    ["signature", channel.email, t("signature"), html`<${MailboxSignature} account=${account} />`],
+    ["chat", kind === "unconnected", typeName("web"), html`<${WidgetForm} account=${account} onDone=${reload} />`],
+    ["queue", true, t("queueAndWorkload"), html`<${Workload} account=${account} />`],
+    ["bot", true, t("bot"), html`<${Bot} account=${account} />`],
+    ["survey", true, t("survey"), html`<${SurveySettings} account=${account} hasProvider=${!!channel.adapter} />`],
+    ["callback", offersCallbacks(channel), t("callback"), html`<${Callback} account=${account} />`],
+    ["hotline", hasHotline, t("hotline"), html`<${Hotline} account=${account} onRemoved=${leave} />`],
+    [
+      "advanced",
+      kind === "email",
+      shared("advancedSettings"),
+      html`<${ChannelForm} account=${account} stored=${stored} onSaved=${reload} />`,
+    ],
+  ];
+  return all.filter(([, applies]) => applies).map(([id, , label, content]) => [id, label, content]);
+}
+
+/** @param {Loaded} props */
+function ChannelTabs(props) {
+  const { account, channel: type } = props.channel;
+  const wanted = route.value.segments[3];
+  // The API can give a hotline to an account of any type.
+  const hotlines = useQuery(loadHotlines, []).data?.hotlines ?? [];
+  const tabs = tabsOf(props, isOfKind(type, "voice") || hotlines.some((hotline) => hotline.account === account));
+  const [current, , content] = tabs.find(([id]) => id === wanted) ?? tabs[0] ?? [];
+  return html`<nav class="tabs channel-tabs" aria-label=${accountName(account)}>${tabs.map(
+    ([id, label]) =>
+      html`<a key=${id} href=${channelPath(account, id)} aria-current=${id === current ? "page" : undefined}>${label}</a>`,
+  )}</nav>
+    ${content}`;
 }
 
 /** @param {{account: string}} props */
@@ -211,6 +255,7 @@ function ChannelPage({ account }) {
     removal(channel, () => {}),
   ];
   const actions = html`
+    ${channel && kindOf(channel) === "line" && badge(voice("experimental"), "warn")}
     ${
       connected &&
       html`${healthBadge(connected.health)}
@@ -222,14 +267,7 @@ function ChannelPage({ account }) {
       query,
       (stored) => html`
         <${ErrorBanner} error=${query.error} />
-        ${connected && html`<${Panel} title=${t("health")} text=${t("healthText")}><${SiteStates} channel=${connected} /><//>`}
-        ${
-          stored.webhookUrls.length > 0 &&
-          html`<${Panel} title=${t("webhookUrls")} text=${t("webhookUrlsText")}>
-            ${stored.webhookUrls.map((url) => html`<${Copyable} key=${url} label=${url} text=${url} />`)}
-          <//>`
-        }
-        ${channel && html`<${ChannelSettings} key="settings" channel=${channel} stored=${stored} reload=${query.reload} />`}`,
+        ${channel && html`<${ChannelTabs} channel=${channel} stored=${stored} reload=${query.reload} />`}`,
     )}
   <//>`;
 }

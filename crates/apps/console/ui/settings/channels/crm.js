@@ -4,7 +4,7 @@ import { field } from "../../components/draft.js";
 import { confirmAction, showForm, showSecret } from "../../components/form-dialogs.js";
 import { allPages, badge, list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { AddButton, Page } from "../../components/page.js";
+import { AddButton, PageSection } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { refreshAccounts } from "../../inbox/channels.js";
@@ -140,5 +140,5 @@ export function Crm() {
   const add =
     stored &&
     html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
-  return html`<${Page} title="CRM" text=${t("crmText")} actions=${add}>${whenLoaded(query, () => stored && endpointList(stored))}<//>`;
+  return html`<${PageSection} title="CRM" text=${t("crmText")} actions=${add}>${whenLoaded(query, () => stored && endpointList(stored))}<//>`;
 }

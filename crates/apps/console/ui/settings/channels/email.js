@@ -232,6 +232,8 @@ function MailboxForm({ loaded, account, onSaved }) {
   const state = useMailbox(loaded, account);
   const { values, change, connected, mailbox } = state;
   const created = useRef(account);
+  const [firstValues] = useState(values);
+  const hasChanges = !!mailbox?.signIn || JSON.stringify(values) !== JSON.stringify(firstValues);
   const address = mailbox?.address ?? (values.provider === "other" ? values.address : "");
   // What has arrived while a connected mailbox was signed out must not be left out.
   const isConnected = (/** @type {string} */ other) => connected?.address.toLowerCase() === other.trim().toLowerCase();
@@ -261,7 +263,7 @@ function MailboxForm({ loaded, account, onSaved }) {
   const isTestable = !connected || !!mailbox?.signIn || loaded.settings?.adapter === "email";
   const [alone, inSetup] = connected ? [t("save"), t("saveAndContinue")] : [t("turnOn"), t("turnOnAndContinue")];
   return html`<${StepForm} submitLabel=${isInSetup() ? inSetup : alone} onSubmit=${() => submit().catch(reword)} disabled=${state.action.busy}
-    aside=${html`<${Preview} values=${values} change=${change} address=${address} />`}>
+    hasChanges=${hasChanges} aside=${html`<${Preview} values=${values} change=${change} address=${address} />`}>
     <${WherePart} state=${state} apps=${loaded.apps} />
     <${HandlingPart} values=${values} change=${change} config=${loaded.config} unreadCount=${isConnected(address) ? 0 : mailbox?.unreadCount} />
     ${

@@ -1,11 +1,11 @@
-// The data export's page: the result of the latest export, and the form for its destinations and schedule.
+// The data export: the result of the latest export, and the form for its destinations and schedule.
 
 import { navigate } from "../../app/router.js";
 import { field } from "../../components/draft.js";
 import { confirmAction } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
-import { Page, RevisionForm } from "../../components/page.js";
+import { Page, PageSection, RevisionForm } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toast, toastError } from "../../components/toast.js";
@@ -22,7 +22,7 @@ import { t } from "./messages.js";
 
 /** @typedef {Awaited<ReturnType<typeof load>>["settings"]} Form */
 
-const PATH = "/settings/data-export";
+const PATH = "/settings/export/reports";
 const REFRESH_MS = 2_000;
 const HOUR_MS = 3_600_000;
 const INTERVALS_MS = [HOUR_MS / 4, HOUR_MS, 6 * HOUR_MS, DAY_MS];
@@ -55,7 +55,7 @@ function fieldGroups(stored) {
   ];
 }
 
-function Configure() {
+export function ConfigureDataExport() {
   const query = useQuery(load, []);
   return html`<${Page} title=${backups("configure")} parent=${{ href: PATH, title: t("title") }}>
     ${whenLoaded(
@@ -99,7 +99,7 @@ function results({ settings, parts }) {
   });
 }
 
-function Overview() {
+export function DataExport() {
   const query = useQuery(
     (signal) => connection.call("DataExportService/GetDataExport", {}, { signal }),
     [],
@@ -117,12 +117,7 @@ function Overview() {
   const actions = html`<a class="btn" href="${PATH}/configure">${icon("sliders-horizontal")}${backups("configure")}</a>
     <button type="button" class="btn primary" aria-disabled=${!canRun} aria-busy=${action.busy}
       onClick=${() => canRun && action.run(() => run().catch(toastError))}>${icon("upload")}${t("exportNow")}</button>`;
-  return html`<${Page} title=${t("title")} text=${t("intro")} actions=${actions}>
+  return html`<${PageSection} title=${t("title")} text=${t("intro")} actions=${actions}>
     ${whenLoaded(query, (current) => html`<${ErrorBanner} error=${query.error} />${notices(current, adopt)}${results(current)}`)}
   <//>`;
-}
-
-/** @param {{record?: string}} props */
-export function DataExport({ record }) {
-  return html`<${record ? Configure : Overview} />`;
 }

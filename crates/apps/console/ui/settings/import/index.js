@@ -1,7 +1,7 @@
-// Moving data in and out. The Get started page shows the same import.
+// Moving from another help desk, and to one. The Get started page shows the same import.
 
 import { icon } from "../../components/icon.js";
-import { Page } from "../../components/page.js";
+import { Page, PageSection } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { fileSize } from "../../lib/attachments.js";
@@ -10,7 +10,7 @@ import { dateTime } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
-import { Part, isInSetup } from "../step.js";
+import { Part } from "../step.js";
 import { t } from "./messages.js";
 import { ImportProgress, isUnfinished, stateName } from "./progress.js";
 import { SourceForm, sourceName, start } from "./sources.js";
@@ -28,18 +28,15 @@ async function load() {
   return { imports, channels };
 }
 
-function Export() {
+export function Download() {
   const action = useAction();
   const [excluded, setExcluded] = useState(/** @type {string[]} */ ([]));
   const sizeBytes = exportedBytes.value;
   const isBusy = sizeBytes !== undefined;
   const download = () => isBusy || action.run(() => downloadExport().then(setExcluded));
-  return html`<${Part} title=${t("export")}>
-    <p class="soft">${t("exportText")}</p>
-    <div class="row">
-      <button type="button" class="btn" aria-busy=${isBusy} onClick=${download}>${icon("download")}${t("downloadExport")}</button>
-      ${isBusy && html`<span class="muted num">${fileSize(sizeBytes)}</span>`}
-    </div>
+  const button = html`${isBusy && html`<span class="muted num">${fileSize(sizeBytes)}</span>`}
+    <button type="button" class="btn" aria-busy=${isBusy} onClick=${download}>${icon("download")}${t("downloadExport")}</button>`;
+  return html`<${PageSection} title=${t("export")} text=${t("exportText")} actions=${button}>
     ${excluded.length > 0 && html`<p class="toned warn" role="status">${t("excluded", { accounts: excluded.map(accountName).join(", ") })}</p>`}
     <${ErrorBanner} error=${action.error} />
   <//>`;
@@ -75,8 +72,7 @@ export function Importer({ onChange }) {
         <p class="soft">${t("sendsNothing")}</p><p class="soft">${t("repeatable")}</p><p class="soft">${t("noSignIn")}</p>
         <p class="soft">${t("neverImported")}</p>
       <//>
-      <${History} imports=${imports} onOpen=${(id) => setShown({ importId: id })} />
-      ${!isInSetup() && html`<${Export} />`}`;
+      <${History} imports=${imports} onOpen=${(id) => setShown({ importId: id })} />`;
     if (!importId) return html`<${SourceForm} channels=${channels} aside=${aside} onStart=${begin} />`;
     function refresh() {
       // The import stays on the screen after it has ended.
@@ -89,6 +85,6 @@ export function Importer({ onChange }) {
   });
 }
 
-export function ImportAndExport() {
+export function Import() {
   return html`<${Page} title=${t("title")} text=${t("intro")}><${Importer} /><//>`;
 }

@@ -1,6 +1,7 @@
 // How the user is reached outside the console: their choices for email and push messages, and their devices.
 
 import { ownDeviceId, removeDevice, subscribe, supportsPush } from "../../app/push.js";
+import { AddressWarning } from "../../cluster/address-warning.js";
 import { icon } from "../../components/icon.js";
 import { badge } from "../../components/list.js";
 import { Page, Panel } from "../../components/page.js";
@@ -59,7 +60,7 @@ function MailState({ settings: { email, senderEmail } }) {
   const problem = !email ? t("noAddress") : !senderEmail ? t("noMailbox") : isOwnMailbox && t("ownMailbox", { email });
   return problem
     ? html`<div class="banner warn full">${icon("triangle-alert")}<p class="wrap">${problem}</p></div>`
-    : html`<p class="muted full wrap">${t("mailGoesTo", { email })}</p>`;
+    : html`<p class="muted full wrap">${t("mailGoesTo", { email })}</p><${AddressWarning} isSent />`;
 }
 
 /** @param {string} pushKey */

@@ -11,6 +11,10 @@ import { t } from "./messages.js";
 /** @typedef {import("../../components/draft.js").Option} Option */
 
 export const ROLES = LISTS["auth.STAFF_ROLES"];
+export const PEOPLE_PATH = "/settings/users";
+
+/** @param {string} name */
+export const personPath = (name) => `/settings/users/people/${encodeURIComponent(name)}`;
 
 /** @param {unknown} config @param {"site" | "queue" | "agent"} section @returns {Option[]} */
 export const optionsOf = (config, section) => optionsFor(namesIn(config, section), (id) => fieldName(section, id));

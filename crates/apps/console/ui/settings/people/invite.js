@@ -1,5 +1,6 @@
 // Invitations, and the links with which people choose a password.
 
+import { AddressWarning, publicUrl } from "../../cluster/address-warning.js";
 import { Dialog } from "../../components/dialog.js";
 import { field } from "../../components/draft.js";
 import { Copyable, showDialog, showForm } from "../../components/form-dialogs.js";
@@ -8,12 +9,14 @@ import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { language } from "../../lib/i18n.js";
-import { html } from "../../lib/preact.js";
+import { html, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
-import { mailboxesAmong, parsePeople } from "./addresses.js";
+import { parsePeople } from "../../lib/addresses.js";
+import { mailboxesAmong } from "./addresses.js";
 import { agentField, answers, workFields } from "./fields.js";
 import { t } from "./messages.js";
+import { InvitationWarnings } from "./staff-mail.js";
 
 /** @typedef {{emails: string, role: api.Role, answers: boolean, served: string[], site: string, agent: string}} Values */
 
@@ -31,12 +34,26 @@ export async function loadUsers() {
 /** @param {auth.User} [user] */
 export const nameOf = (user) => user?.displayName || user?.name || "";
 
+/**
+ * The pages also work without this list, which needs every cell.
+ * @returns {Promise<channels.UndeliveredStaffMail[]>}
+ */
+export function loadUndelivered() {
+  return connection.call("MailboxService/ListUndeliveredStaffMail", {}, { patienceMs: 2_000 }).then(
+    ({ mails }) => mails,
+    () => [],
+  );
+}
+
+/** @param {auth.User} user */
+export const hasValidLink = (user) => Number(user.linkExpiresWallMs) > Date.now();
+
 /** @param {auth.User} user */
 export function statusBadge(user) {
   if (user.imported) return badge(t("imported"));
   if (user.disabled) return badge(t("removed"));
   if (!user.pending) return badge(t("active"), "ok");
-  return Number(user.linkExpiresWallMs) > Date.now() ? badge(t("invited"), "accent") : badge(t("expired"), "warn");
+  return hasValidLink(user) ? badge(t("invited"), "accent") : badge(t("expired"), "warn");
 }
 
 /** @param {unknown} config @returns {Values} */
@@ -87,15 +104,21 @@ export async function invite(values) {
 
 /** Says for each person whether a mail is being sent, and shows their link. @param {{invitations: auth.Invitation[]}} props */
 export function Links({ invitations }) {
-  return invitations.map(({ user, link }) => {
+  // The warning above the links can change the public address. A mail that has left still names the old one.
+  const [firstUrl] = useState(publicUrl);
+  /** @param {string} url */
+  const moved = (url) => (publicUrl() === firstUrl ? url : publicUrl() + url.slice(url.indexOf("/welcome#")));
+  const links = invitations.map(({ user, link }) => {
     const name = nameOf(user);
     if (!link) return html`<p key=${user?.name}>${t("alreadyMember", { name })}</p>`;
     const values = { name, email: user?.email ?? "", time: dateTime(link.expiresWallMs) };
+    const url = moved(link.url);
     return html`<div key=${user?.name} class="password-link">
-      <p>${link.emailed ? t("linkEmailed", values) : t("linkToSend", { name, time: values.time })}</p>
-      <${Copyable} label=${t("linkFor", { name })} text=${link.url} />
+      <p>${link.emailed && url === link.url ? t("linkEmailed", values) : t("linkToSend", { name, time: values.time })}</p>
+      <${Copyable} label=${t("linkFor", { name })} text=${url} />
     </div>`;
   });
+  return html`<${AddressWarning} isSent />${links}`;
 }
 
 /** @param {string} title @param {auth.Invitation[]} invitations */
@@ -113,15 +136,16 @@ export async function sendLink(user, sendEmail = true) {
 }
 
 /**
- * Opens the form that invites new people, or one `person` who was imported or removed.
+ * Opens the form that invites new people, one `person` who was imported or removed, or someone for an `agent`.
  * @param {{users: auth.User[], config: unknown}} data @param {() => void} reload @param {auth.User} [person]
  */
-export function showInviteForm({ users, config }, reload, person) {
+export function showInviteForm({ users, config }, reload, person, agent = "") {
   const known = person && { emails: person.email, role: person.role };
   showForm({
     title: person ? t("invitePerson", { name: nameOf(person) }) : t("invitePeople"),
     submitLabel: t("invite"),
-    initial: { ...blankInvitation(config), ...known },
+    initial: { ...blankInvitation(config), ...known, agent },
+    intro: html`<${InvitationWarnings} />`,
     fields: person
       ? [field("emails", t("email"), { attributes: { required: true, type: "email" } }), ...workFields(config)]
       : [...inviteFields(config), agentField(config, users)],

@@ -1,13 +1,16 @@
 // The choice of the mailbox that sends invitations, password links and notifications.
 
+import { AddressWarning } from "../../cluster/address-warning.js";
 import { field } from "../../components/draft.js";
 import { showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { toast } from "../../components/toast.js";
 import { connection, newId } from "../../lib/connection.js";
+import { useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { stepPath } from "../step.js";
 import { t } from "./messages.js";
 
 export async function loadMailboxes() {
@@ -39,8 +42,18 @@ export function staffMailButton(mailboxes, done) {
   return html`<button type="button" class="btn" onClick=${choose}>${icon("mail")}${t("staffMail")}</button>`;
 }
 
-/** Warns if there are mailboxes, and none is chosen. @param {channels.Channel[]} mailboxes */
+/** Warns unless a mailbox sends mail to staff. @param {channels.Channel[]} mailboxes */
 export function staffMailWarning(mailboxes) {
-  if (mailboxes.length === 0 || mailboxes.some((mailbox) => mailbox.sendsStaffMail)) return null;
-  return html`<div class="banner warn">${icon("triangle-alert")}<p>${t("staffMailMissing")}</p></div>`;
+  if (mailboxes.some((mailbox) => mailbox.sendsStaffMail)) return null;
+  const hasNone = mailboxes.length === 0;
+  return html`<div class="banner warn with-remedy">${icon("triangle-alert")}
+    <p class="grow wrap">${t(hasNone ? "connectEmailFirst" : "staffMailMissing")}</p>
+    ${hasNone && html`<a class="btn small" href=${stepPath("email")}>${t("connectEmail")}</a>`}
+  </div>`;
+}
+
+/** Says what would keep an invitation from arriving or from opening, before it is sent. */
+export function InvitationWarnings() {
+  const mailboxes = useQuery(loadMailboxes, []).data;
+  return html`${mailboxes && staffMailWarning(mailboxes)}<${AddressWarning} isSent />`;
 }

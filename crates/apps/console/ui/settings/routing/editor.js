@@ -126,8 +126,9 @@ function Workbench({ initial }) {
   </div>`;
 }
 
-export function Editor() {
-  return html`<${Page} title=${t("editor")}>
+/** @param {{parent: {href: string, title: string}}} props */
+export function Editor({ parent }) {
+  return html`<${Page} title=${t("editor")} parent=${parent}>
     ${whenLoaded(useQuery(loadActive, []), (version) => html`<${Workbench} initial=${version} />`)}
   <//>`;
 }

@@ -7,12 +7,12 @@ import { icon } from "../../components/icon.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { copyIdItem, nameField, renameItem, requireUnusedName } from "../../components/naming.js";
-import { AddButton, Page, PageForm } from "../../components/page.js";
+import { AddButton, Page, PageForm, PageSection } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { useQuery } from "../../lib/hooks.js";
-import { deriveId, optionsFor, saveName, teamName } from "../../lib/names.js";
+import { deriveId, optionsFor, saveName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
@@ -37,14 +37,13 @@ function titleOf(config, section, id) {
 }
 
 /** Summarizes a value for a table cell. @param {unknown} config @param {unknown} value @param {string} key */
-function summarize(config, value, key) {
+export function summarize(config, value, key) {
   if (key === "skills" || key === "languages") {
     const levels = Object.entries(Object(value));
     return levels.map(([id, level]) => `${titleOf(config, key.slice(0, -1), id)} ${level}`).join(", ");
   }
   const text = String(value ?? "");
-  if (key === "site" || key === "hours") return titleOf(config, key, text);
-  if (key === "team") return teamName(text);
+  if (key === "hours") return titleOf(config, key, text);
   if (key === "service_level.within") return durationText(text);
   return key === "strategy" && KEYWORDS.includes(text) ? t(/** @type {import("./schemas.js").Key} */ (text)) : text;
 }
@@ -57,8 +56,8 @@ export function removeEntry(section, id, name, onDone) {
   });
 }
 
-/** @param {SectionProps} props */
-function EntryList({ schema, path }) {
+/** @param {SectionProps & {Frame?: typeof Page}} props */
+export function EntryList({ schema, path, Frame = PageSection }) {
   const routing = useRouting();
   const [title, text, add] = schema.texts;
   const href = (/** @type {string} */ name) => `${path}/${encodeURIComponent(name)}`;
@@ -73,7 +72,7 @@ function EntryList({ schema, path }) {
         return summarize(config, valueAt(entry, key.split(".").filter(Boolean)) ?? fallback, key);
       },
     ]);
-  return html`<${Page} title=${t(title)} text=${t(text)}
+  return html`<${Frame} title=${t(title)} text=${t(text)}
     actions=${add && html`<${AddButton} label=${t(add)} onClick=${() => navigate(`${path}?new`)} />`}>
     ${whenLoaded(routing, ({ config }) => {
       const nameOf = (/** @type {string} */ id) => titleOf(config, schema.section, id);
@@ -146,7 +145,7 @@ function EntryForm({ schema, path, name, initial, users }) {
 }
 
 /** @param {SectionProps & {name?: string}} props */
-function EntryPage(props) {
+export function EntryPage(props) {
   const { schema, path, name } = props;
   const query = useQuery(async () => {
     const [routing, users] = await Promise.all([loadRouting(), schema.kind === "queue" ? loadUsers() : []]);
@@ -160,10 +159,10 @@ function EntryPage(props) {
   <//>`;
 }
 
-/** @param {{path: string, record?: string}} props `path` ends with the name of the schema. */
-export function Entries({ path, record }) {
-  const schema = /** @type {SectionProps["schema"]} */ (valueAt(SCHEMAS, path.split("/").slice(-1)));
-  return record || (schema.texts[2] && route.value.query.has("new"))
-    ? html`<${EntryPage} schema=${schema} path=${path} name=${record} />`
-    : html`<${EntryList} schema=${schema} path=${path} />`;
+/** @param {{record?: string}} props */
+export function Queues({ record }) {
+  const props = { schema: SCHEMAS.queues, path: "/settings/queues" };
+  return record || route.value.query.has("new")
+    ? html`<${EntryPage} ...${props} name=${record} />`
+    : html`<${EntryList} ...${props} Frame=${Page} />`;
 }

@@ -12,23 +12,24 @@ import { useQuery } from "../../lib/hooks.js";
 import { userName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
 import { changeText } from "./changes.js";
-import { Source } from "./editor.js";
+import { Editor, Source } from "./editor.js";
 import { t } from "./messages.js";
 import { Diff, review } from "./review.js";
 
 /** @typedef {import("./config.js").Version} Version */
 
-const PATH = "/settings/history";
+const PATH = "/settings/configuration";
 
 const loadVersions = async () => (await connection.call("ClusterService/ListRoutingConfigs", {})).versions;
 /** Version 0 is the active one. @param {Int64 | number} version */
 const loadVersion = (version) => connection.call("ClusterService/GetRoutingConfig", { version });
 
 function VersionList() {
-  return html`<${Page} title=${t("history")} text=${t("historyText")}>
+  const edit = html`<a class="btn" href="${PATH}/editor">${icon("code")}${t("editor")}</a>`;
+  return html`<${Page} title=${t("configuration")} text=${t("historyText")} actions=${edit}>
     ${whenLoaded(useQuery(loadVersions, []), (rows) =>
       list({
-        label: t("history"),
+        label: t("configuration"),
         rows,
         name: ({ version }) => version,
         href: ({ version }) => `${PATH}/${version}`,
@@ -76,13 +77,13 @@ function VersionPage({ version }) {
       : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>
         ${icon("rotate-ccw")}${t("restore")}
       </button>`);
-  return html`<${Page} title=${t("version", { version })} parent=${{ href: PATH, title: t("history") }} actions=${actions}>
+  return html`<${Page} title=${t("version", { version })} parent=${{ href: PATH, title: t("configuration") }} actions=${actions}>
     ${whenLoaded(
       query,
       ({ shown, previous }) => html`<div class="card editor">
         ${
           previous &&
-          html`<${Tabs} label=${t("history")} selected=${tab} onSelect=${setTab}
+          html`<${Tabs} label=${t("configuration")} selected=${tab} onSelect=${setTab}
             tabs=${[{ id: "changes", label: t("changesSince", { version: previous.version }) }, { id: "text", label: t("fullText") }]} />`
         }
         ${
@@ -96,6 +97,7 @@ function VersionPage({ version }) {
 }
 
 /** @param {{record?: string}} props */
-export function History({ record }) {
+export function Configuration({ record }) {
+  if (record === "editor") return html`<${Editor} parent=${{ href: PATH, title: t("configuration") }} />`;
   return record ? html`<${VersionPage} version=${/** @type {Int64} */ (record)} />` : html`<${VersionList} />`;
 }

@@ -2,12 +2,12 @@
 //
 // A rule has no ID, so a change finds its rule by content, and fails if another person has changed that rule.
 
-import { navigate, route } from "../../app/router.js";
+import { navigate } from "../../app/router.js";
 import { field, useDraft, valueAt } from "../../components/draft.js";
 import { confirmAction } from "../../components/form-dialogs.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { AddButton, Page, PageForm } from "../../components/page.js";
+import { AddButton, Page, PageForm, PageSection } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
@@ -28,7 +28,7 @@ import { PRIORITIES, reference } from "./schemas.js";
  *   attributes?: Record<string, string[]>, recent?: {within: string}, pattern?: string, when?: string}} Rule
  */
 
-const PATH = "/settings/intake";
+const PATH = "/settings/rules/intake";
 
 const rulesOf = (/** @type {unknown} */ config) => /** @type {Rule[]} */ (valueAt(config, ["intake"]) ?? []);
 const languageName = (/** @type {unknown} */ config, /** @type {string} */ tag) =>
@@ -188,15 +188,16 @@ function RuleList({ config, reload }) {
 }
 
 /** @param {{record?: string}} props `record` is a rule's number, from 1. */
-export function IntakeRules({ record }) {
+export function IntakeRule({ record }) {
+  const at = record ? Number(record) - 1 : undefined;
+  return html`<${Page} title=${record ? t("inRule", { name: record }) : t("addRule")} parent=${{ href: PATH, title: t("intake") }}>
+    ${whenLoaded(useRouting(), ({ config }) => html`<${RuleForm} config=${config} at=${at} />`)}
+  <//>`;
+}
+
+export function IntakeRules() {
   const routing = useRouting();
-  if (record || route.value.query.has("new")) {
-    const at = record ? Number(record) - 1 : undefined;
-    return html`<${Page} title=${record ? t("inRule", { name: record }) : t("addRule")} parent=${{ href: PATH, title: t("intake") }}>
-      ${whenLoaded(routing, ({ config }) => html`<${RuleForm} config=${config} at=${at} />`)}
-    <//>`;
-  }
-  return html`<${Page} title=${t("intake")} text=${t("intakeText")}
+  return html`<${PageSection} title=${t("intake")} text=${t("intakeText")}
     actions=${html`<${AddButton} label=${t("addRule")} onClick=${() => navigate(`${PATH}?new`)} />`}>
     ${whenLoaded(routing, ({ config }) => html`<${RuleList} config=${config} reload=${routing.reload} />`)}
   <//>`;

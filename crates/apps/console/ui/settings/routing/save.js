@@ -109,7 +109,7 @@ export function unlessContested(changes, base, latest, setBase) {
 
 /** Confirms a save, with a link to the changed lines. @param {Saved | undefined} saved */
 export function announce(saved) {
-  const run = () => navigate(`/settings/history/${saved?.version}`);
+  const run = () => navigate(`/settings/configuration/${saved?.version}`);
   const text = saved?.pendingCells.length ? t("savedPartly") : common("saved");
   toast(text, "ok", saved && { label: t("showChanges"), run, durationMs: LINK_MS });
 }

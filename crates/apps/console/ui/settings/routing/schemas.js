@@ -33,6 +33,8 @@ const POOLS = LISTS["routing.POOL"];
 /** The configuration's fixed values, which have translations. @type {readonly string[]} */
 export const KEYWORDS = [...STRATEGIES, ...WRAP_UPS, ...PRIORITIES, ...POOLS];
 
+const DEFAULT_CAPACITY = 100;
+const DEFAULT_CHAT_COST = 25;
 const required = { required: true };
 
 /** @param {string} path @param {Key} label @param {string} placeholder The default. @param {Partial<FieldSpec>} [rest] */
@@ -200,17 +202,28 @@ function queueGroups(config, queue, users, id) {
   ];
 }
 
-/** @type {Schema["groups"]} */
-function agentGroups(config, agent) {
+/** An agent's capacity, counted in chats. @param {unknown} config @param {unknown} agent */
+function capacityField(config, agent) {
+  const cost = Number(valueAt(config, ["channel", "web", "cost"]) ?? DEFAULT_CHAT_COST);
+  return field("capacity", t("capacity"), {
+    kind: "number",
+    hint: t("capacityHint"),
+    attributes: { placeholder: DEFAULT_CAPACITY / cost, min: 1 / cost, max: 1_000, step: "any" },
+    read: () => Number(valueAt(agent, ["capacity"])) / cost || undefined,
+    write: (chats) => [{ path: ["capacity"], value: chats && Math.round(Number(chats) * cost) }],
+  });
+}
+
+/** The fields of an agent that a person's account lacks. @param {unknown} config @param {unknown} agent */
+export function workGroups(config, agent) {
   return [
     {
-      title: t("profile"),
+      title: t("teamAndShift"),
+      text: t("agentsText"),
       fields: [
-        field("name", t("agentName"), { attributes: required }),
-        reference(config, "site", "site"),
         field("team", t("team")),
         reference(config, "shift", "shift", "anyTime", "hours"),
-        integer("capacity", "capacity", "100", { hint: t("capacityHint") }),
+        capacityField(config, agent),
         keyword(agent, "pool", "pool", POOLS),
       ],
     },
@@ -219,10 +232,16 @@ function agentGroups(config, agent) {
   ];
 }
 
+/** The form of an agent that has no user. @type {Schema["groups"]} */
+function agentGroups(config, agent) {
+  const fields = [field("name", t("agentName"), { attributes: required }), reference(config, "site", "site")];
+  return [{ title: t("profile"), fields }, ...workGroups(config, agent)];
+}
+
 /** @param {FieldSpec[]} fields */
 const details = (...fields) => [{ title: t("details"), fields }];
 
-/** The schemas, by the section's name in the URL. @satisfies {Record<string, Schema>} */
+/** @satisfies {Record<string, Schema>} */
 export const SCHEMAS = {
   queues: {
     section: "queue",
@@ -247,12 +266,7 @@ export const SCHEMAS = {
     texts: ["agents", "agentsText"],
     blank: {},
     groups: agentGroups,
-    columns: [
-      ["site", "site"],
-      ["team", "team"],
-      ["skills", "skills"],
-      ["languages", "languages"],
-    ],
+    columns: [],
   },
   skills: {
     section: "skill",

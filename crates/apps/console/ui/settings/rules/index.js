@@ -5,7 +5,7 @@ import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
 import { Menu } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
-import { AddButton, Page } from "../../components/page.js";
+import { AddButton, PageSection } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast, toastError } from "../../components/toast.js";
 import { refreshLists } from "../../inbox/catalog.js";
@@ -160,7 +160,7 @@ export function Rules() {
       !isFirst && { label: t("moveUp"), icon: "arrow-up", onSelect: moveUp },
     ];
   }
-  return html`<${Page} title=${t("rules")} text=${t("rulesText")} actions=${add}>
+  return html`<${PageSection} title=${t("rules")} text=${t("rulesText")} actions=${add}>
     ${whenLoaded(query, ({ entries, problems }) =>
       list({
         label: t("rules"),
@@ -187,7 +187,7 @@ export function Rules() {
 export function Macros() {
   const { query, edit, actions } = useListing(MACROS);
   const add = query.data && html`<${AddButton} label=${t("addMacro")} onClick=${() => edit(t("addMacro"), {})} />`;
-  return html`<${Page} title=${t("macros")} text=${t("macrosText")} actions=${add}>
+  return html`<${PageSection} title=${t("macros")} text=${t("macrosText")} actions=${add}>
     ${whenLoaded(query, ({ entries, problems }) =>
       list({
         label: t("macros"),

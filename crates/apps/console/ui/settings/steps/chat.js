@@ -11,7 +11,8 @@ export const step = {
     const enabled = widgets.filter(({ settings }) => settings?.enabled);
     const sites = enabled.flatMap(({ settings }) => settings?.allowedOrigins ?? []);
     const summary = sites.map((origin) => origin.replace(/^https?:\/\//, "")).join(", ");
-    return { isDone: enabled.length > 0, summary: summary || undefined };
+    // A widget appears only on the sites that it names.
+    return { isDone: sites.length > 0, summary: summary || undefined };
   },
   // Saving stays on the step, because the line to copy appears only then.
   View: ({ routing, onDone, onChange }) =>

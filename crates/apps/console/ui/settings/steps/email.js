@@ -1,18 +1,17 @@
 // The step "Connect email" of the Get started page. Providers send every sign-in back to it.
 
+import { AddressWarning } from "../../cluster/address-warning.js";
 import { Loading, whenLoaded } from "../../components/states.js";
-import { connection } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useEffect } from "../../lib/preact.js";
 import { accountsOf } from "../channels/accounts.js";
 import { EmailForm } from "../channels/email.js";
 import { t } from "../email/messages.js";
 import { acceptReturn, isReturning } from "../email/oauth.js";
+import { loadMailboxes } from "../people/staff-mail.js";
 
-async function loadMailboxes() {
-  const { channels } = await connection.call("ChannelService/ListChannels", {});
-  return channels.filter(({ email }) => email);
-}
+/** The states in which a mailbox neither receives nor sends. */
+const STOPPED = ["CHANNEL_HEALTH_DOWN", "CHANNEL_HEALTH_DISABLED"];
 
 /** @param {import("../step.js").StepProps} props */
 function View({ routing, onDone }) {
@@ -22,7 +21,8 @@ function View({ routing, onDone }) {
   if (isBack) return html`<${Loading} />`;
   return whenLoaded(query, (mailboxes) => {
     const mailbox = mailboxes.find(({ needsSignIn }) => needsSignIn) ?? mailboxes[0];
-    return html`<${EmailForm} account=${mailbox?.account ?? accountsOf(routing.config, "email")[0]} onDone=${onDone} />`;
+    return html`<${AddressWarning} />
+      <${EmailForm} account=${mailbox?.account ?? accountsOf(routing.config, "email")[0]} onDone=${onDone} />`;
   });
 }
 
@@ -31,8 +31,10 @@ export const step = {
   async progress() {
     const mailboxes = await loadMailboxes();
     if (mailboxes.some(({ needsSignIn }) => needsSignIn)) return { isDone: false, summary: t("signInAgain") };
-    const addresses = mailboxes.map(({ publicAddress }) => publicAddress).filter(Boolean);
-    return { isDone: mailboxes.length > 0, summary: addresses.slice(0, 3).join(", ") };
+    const working = mailboxes.filter(({ health }) => !STOPPED.includes(health));
+    if (working.length === 0) return { isDone: false, summary: mailboxes.length > 0 ? t("noneWorks") : undefined };
+    const addresses = working.map(({ publicAddress }) => publicAddress).filter(Boolean);
+    return { isDone: true, summary: addresses.slice(0, 3).join(", ") };
   },
   View,
 };

@@ -16,5 +16,6 @@ export const step = {
     const summary = running ? stateName(running) : done && t("importedFrom", { name: sourceName(done) });
     return { isDone: !!done, summary };
   },
+  isOptional: true,
   View: ({ onChange }) => html`<${Importer} onChange=${onChange} />`,
 };

@@ -9,14 +9,17 @@ import { html, useState } from "../../lib/preact.js";
 import {
   Links,
   blankInvitation,
+  hasValidLink,
   invite,
   inviteFields,
+  loadUndelivered,
   loadUsers,
   nameOf,
   sendLink,
   statusBadge,
 } from "../people/invite.js";
 import { t } from "../people/messages.js";
+import { InvitationWarnings } from "../people/staff-mail.js";
 import { Part, StepForm } from "../step.js";
 
 /** The most people that the step lists. The People page has all. */
@@ -63,7 +66,7 @@ function View({ routing: { config }, onDone, onChange }) {
   }
   const aside = html`<${Part} title=${t("goodToKnow")}><p class="soft">${t("ownPassword")}</p><p class="soft">${t("mailOrLink")}</p><//>`;
   return html`<${StepForm} submitLabel=${t("invite")} onSubmit=${submit} aside=${aside}>
-    <${Part} title=${t("whoAnswers")}><div class="pair"><${Controls} fields=${fields} draft=${draft} /></div><//>
+    <${Part} title=${t("whoAnswers")}><${InvitationWarnings} /><div class="pair"><${Controls} fields=${fields} draft=${draft} /></div><//>
     ${query.data && query.data.length > 1 && html`<${Team} team=${query.data} reload=${query.reload} />`}
   <//>`;
 }
@@ -71,10 +74,12 @@ function View({ routing: { config }, onDone, onChange }) {
 /** @type {import("../step.js").Step} */
 export const step = {
   async progress() {
-    const team = await loadTeam();
-    const waiting = team.filter((user) => user.pending).length;
-    const isDone = team.length > 1;
-    return { isDone, summary: isDone ? t("teamSummary", { joined: team.length - waiting, waiting }) : undefined };
+    const [team, undelivered] = await Promise.all([loadTeam(), loadUndelivered()]);
+    const bounced = undelivered.filter((mail) => mail.invitation).map((mail) => mail.address);
+    const joined = team.filter((user) => !user.pending).length;
+    const waiting = team.filter((user) => user.pending && hasValidLink(user) && !bounced.includes(user.email)).length;
+    if (joined + waiting > 1) return { isDone: true, summary: t("teamSummary", { joined, waiting }) };
+    return { isDone: false, summary: team.length > 1 ? t("noValidInvitation") : undefined };
   },
   View,
 };

@@ -1,11 +1,11 @@
-// The settings of tickets. All sections edit one object, which has one revision.
+// The settings of tickets. All pages edit one object, which has one revision.
 
 import { field } from "../../components/draft.js";
 import { confirmAction, showForm } from "../../components/form-dialogs.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { copyIdItem } from "../../components/naming.js";
-import { AddButton, Page, RevisionForm } from "../../components/page.js";
+import { AddButton, Page, PageSection, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast, toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
@@ -16,6 +16,7 @@ import { catalog, refreshCatalog, write } from "../../inbox/ticket/data.js";
 import { staffOptions } from "../../inbox/ticket/fields.js";
 import { minorUnits } from "../../inbox/ticket/labels.js";
 import { LISTS } from "../../lib/server.js";
+import { DeskLists } from "../desk-lists.js";
 import { t as shared } from "../messages.js";
 import { TICKET_LISTS } from "./lists.js";
 import { t } from "./messages.js";
@@ -89,13 +90,10 @@ function actions(name, entry, isFirst) {
 /** @param {{name: ListName}} props */
 function Entries({ name }) {
   const rows = /** @type {Entry[]} */ (catalog.value?.settings?.[name] ?? []);
-  return html`<section class="ticket-list stack" aria-label=${t(name)}>
-    <div class="row">
-      <div class="grow"><h2>${t(name)}</h2><p class="soft">${t(`${name}Text`)}</p></div>
-      <${AddButton} label=${t(`${name}Add`)} onClick=${() => edit(name)} />
-    </div>
-    ${list({
-      label: t("listOf", { name: t(name) }),
+  const add = html`<${AddButton} label=${t(`${name}Add`)} onClick=${() => edit(name)} />`;
+  return html`<${PageSection} title=${t(name)} text=${t(`${name}Text`)} actions=${add}>
+    <div class="ticket-list">${list({
+      label: t(name),
       rows,
       name: (entry) => entry.name ?? "",
       actions: (entry) => actions(name, entry, entry === rows[0]),
@@ -104,16 +102,22 @@ function Entries({ name }) {
         .../** @type {import("./lists.js").ListSpec<Entry>} */ (TICKET_LISTS[name]).columns(),
       ],
       empty: { icon: "ticket", title: shared("nothingYet") },
-    })}
-  </section>`;
-}
-
-/** Returns the view of a section with some lists. @param {Parameters<typeof t>[0]} title @param {ListName[]} names */
-function listsView(title, names) {
-  return () => html`<${Page} title=${t(title)}>
-    ${whenLoaded(useQuery(refreshCatalog, []), () => names.map((name) => html`<${Entries} key=${name} name=${name} />`))}
+    })}</div>
   <//>`;
 }
+
+export function Fields() {
+  const lists = () => html`<${Entries} name="types" /><${Entries} name="fields" />`;
+  return html`<${Page} title=${t("fieldsTitle")}>${whenLoaded(useQuery(refreshCatalog, []), lists)}<${DeskLists} /><//>`;
+}
+
+export function SlaPolicies() {
+  return html`<${Page} title=${t("slaTitle")}>
+    ${whenLoaded(useQuery(refreshCatalog, []), () => html`<${Entries} name="slaPolicies" />`)}
+  <//>`;
+}
+
+const VISIBILITIES = LISTS["tickets.AgentVisibility"];
 
 async function loadLimits() {
   const { settings, revision } = await refreshCatalog();
@@ -121,6 +125,7 @@ async function loadLimits() {
     revision,
     settings: {
       ...settings,
+      agentVisibility: VISIBILITIES.find((value) => value === settings?.agentVisibility) ?? VISIBILITIES[0],
       limit: Number(settings?.compensationLimitMinor) / minorUnits(settings?.currency ?? "EUR"),
       agentLimit: Number(settings?.agentCompensationLimitMinor) / minorUnits(settings?.currency ?? "EUR") || undefined,
     },
@@ -140,8 +145,13 @@ function saveLimits({ limit, agentLimit = 0, ...settings }, revision) {
   );
 }
 
-function Limits() {
+export function AccessAndLimits() {
   const groups = () => [
+    {
+      title: t("visibility"),
+      text: t("visibilityText"),
+      fields: [field("agentVisibility", t("agentsSee"), { options: VISIBILITIES.map((value) => [value, t(value)]) })],
+    },
     {
       title: t("compensation"),
       text: t("compensationText"),
@@ -168,46 +178,4 @@ function Limits() {
   return html`<${Page} title=${t("limits")}>
     ${whenLoaded(useQuery(loadLimits, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadLimits} save=${saveLimits} />`)}
   <//>`;
-}
-
-const VISIBILITIES = LISTS["tickets.AgentVisibility"];
-
-async function loadVisibility() {
-  const { settings, revision } = await refreshCatalog();
-  const agentVisibility = VISIBILITIES.find((value) => value === settings?.agentVisibility) ?? VISIBILITIES[0];
-  return { revision, settings: { ...settings, agentVisibility } };
-}
-
-function Visibility() {
-  const groups = () => [
-    {
-      title: t("visibility"),
-      text: t("visibilityText"),
-      fields: [field("agentVisibility", t("agentsSee"), { options: VISIBILITIES.map((value) => [value, t(value)]) })],
-    },
-  ];
-  return html`<${Page} title=${t("visibilityTitle")}>
-    ${whenLoaded(useQuery(loadVisibility, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadVisibility} save=${store} />`)}
-  <//>`;
-}
-
-const SECTIONS = /** @type {const} */ ([
-  ["agent-access", "visibilityTitle", "users", Visibility],
-  ["ticket-fields", "fieldsTitle", "list", listsView("fieldsTitle", ["types", "fields"]), "fields"],
-  ["sla", "slaTitle", "timer", listsView("slaTitle", ["slaPolicies"])],
-  ["ticket-limits", "limits", "ticket", Limits],
-]);
-
-/** Returns the group of sections for the settings screen. */
-export function ticketSections() {
-  return {
-    title: t("tickets"),
-    sections: SECTIONS.map(([name, title, icon, View, keywords]) => ({
-      name,
-      title: t(title),
-      icon,
-      View,
-      keywords: keywords && t(keywords),
-    })),
-  };
 }

@@ -1,4 +1,4 @@
-// The settings section for phone calls: the Asterisks, the lines, and what applies to all of them.
+// The settings section for phone calls: the Asterisks, and what applies to all lines.
 
 import { field } from "../../components/draft.js";
 import { icon } from "../../components/icon.js";
@@ -10,18 +10,13 @@ import { toastError } from "../../components/toast.js";
 import { refreshSoftphone } from "../../inbox/voice/softphone.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
-import { accountName, optionsFor, queueName, siteName } from "../../lib/names.js";
+import { optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
 import { loadRouting, namesIn } from "../routing/config.js";
-import { LineForm } from "./line.js";
+import { settingPath } from "../search/reveal.js";
 import { t } from "./messages.js";
 import { useProblems, withProblems } from "./problems.js";
 import { Servers } from "./servers.js";
-
-const PATH = "/settings/phone";
-
-/** @param {string} account */
-export const linePath = (account) => `${PATH}/${encodeURIComponent(account)}`;
 
 async function loadSettings() {
   const { settings, revision, hasTurnSecret } = await connection.call("VoiceSettingsService/GetVoiceSettings", {});
@@ -78,41 +73,23 @@ function SettingsForm({ config, initial }) {
   return html`<${PageForm} groups=${groups} draft=${draft} submitLabel=${common("save")} onSubmit=${onSubmit} />`;
 }
 
-/** @param {{lines: voice.AccountLine[]}} props */
-function Lines({ lines }) {
-  /** @param {voice.AccountLine} entry */
-  const row = ({ account, line, site, queue }) => html`<li key=${account} class="row">
-    <span class="tile accent">${icon("phone")}</span>
-    <div class="grow">
-      <a class="link" href=${linePath(account)}>${accountName(account)}</a>
-      <p class="muted sm">${[line?.numbers.join(", ") || t("otherNumbers"), siteName(site), queueName(queue)].filter(Boolean).join(" · ")}</p>
-    </div>
-  </li>`;
-  return html`<${Panel} title=${t("lines")} text=${t("linesText")}><div class="stack full">
-    ${lines.length > 0 && html`<ul class="site-states">${lines.map(row)}</ul>`}
-    <div><a class="btn small" href="/settings/channels?new=voice">${icon("plus")}${t("addLine")}</a></div>
+/** Leads to the lines, each of which is a channel. */
+function LineLinks() {
+  return html`<${Panel} title=${t("lines")} text=${t("linesText")}><div class="row full">
+    <a class="btn" href=${settingPath("/settings/channels", "line")}>${icon("phone-call")}${t("editLine")}</a>
+    <a class="btn" href="/settings/channels?new=voice">${icon("plus")}${t("addLine")}</a>
   </div><//>`;
 }
 
-function Overview() {
-  const query = useQuery(
-    () => Promise.all([loadRouting(), connection.call("VoiceSettingsService/ListLines", {}), loadSettings()]),
-    [],
-  );
-  return whenLoaded(
-    query,
-    ([{ config }, { lines }, initial]) => html`
-      <${Servers} sites=${namesIn(config, "site")} />
-      <${Lines} lines=${lines} />
-      <${SettingsForm} config=${config} initial=${initial} />`,
-  );
-}
-
-/** @param {{record?: string}} props */
-export function Phone({ record }) {
-  const experimental = badge(t("experimental"), "warn");
-  if (!record) return html`<${Page} title=${t("title")} text=${t("intro")} actions=${experimental}><${Overview} /><//>`;
-  return html`<${Page} title=${accountName(record)} parent=${{ href: PATH, title: t("title") }} actions=${experimental}>
-    <${LineForm} account=${record} />
+export function Phone() {
+  const query = useQuery(() => Promise.all([loadRouting(), loadSettings()]), []);
+  return html`<${Page} title=${t("title")} text=${t("intro")} actions=${badge(t("experimental"), "warn")}>
+    ${whenLoaded(
+      query,
+      ([{ config }, initial]) => html`
+        <${Servers} sites=${namesIn(config, "site")} />
+        <${LineLinks} />
+        <${SettingsForm} config=${config} initial=${initial} />`,
+    )}
   <//>`;
 }

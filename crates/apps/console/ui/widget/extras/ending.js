@@ -41,6 +41,14 @@ export function ConfirmEnd({ conversation, onCancel }) {
   </div>`;
 }
 
+/** Says who or what has ended a chat. @param {api.CustomerConversationChange} change @param {string} time */
+export function endText({ kind, by }, time) {
+  if (by?.kind === "KIND_CUSTOMER") return t("endedByYou", { time });
+  if (kind === "KIND_ABANDONED" || by?.kind === "KIND_SYSTEM") return t("endedInactive", { time });
+  // A ticket ends its chat in the role of a supervisor, also if an agent has changed its status.
+  return t("endedBy", { name: authorName(by?.kind === "KIND_SUPERVISOR" ? undefined : by), time });
+}
+
 /** Shows nothing until the chat has ended. @param {{conversation: Conversation, onRestart?: () => void}} props */
 export function Ended({ conversation, onRestart }) {
   const [items, { id, answeredMs, isSurveySkipped }] = [conversation.items.value, conversation.shared.value];

@@ -5,13 +5,15 @@
 
 import "./alerts.js";
 import "./back.js";
+import "./page.js";
 
 export { Call } from "./call.js";
-export { Ended, ConfirmEnd } from "./ending.js";
+export { Ended, ConfirmEnd, endText } from "./ending.js";
 export { Help } from "./help.js";
 export { History, hasOtherNews, historyParts, unreadTickets } from "./history.js";
 export { Notices } from "./notices.js";
 export { Offers } from "./offers.js";
+export { NewReplies } from "./place.js";
 export { Refresh } from "./refresh.js";
 export { SentFile } from "./sent-file.js";
 export { AttachButton, Tray } from "./tray.js";

@@ -85,7 +85,7 @@ async function loadTicket(session, signal) {
     if (!conversationId && ticket.conversationId) conversation.select(ticket.conversationId, ticket.ticketId);
     else if (ticket.ticketId !== ticketId) conversation.update({ ticketId: ticket.ticketId });
   });
-  if (!ticket.unread || document.hidden) return;
+  if (!ticket.unread || document.hidden || conversation.isScrolledUp.peek()) return;
   const read = { ticketId: ticket.ticketId, sequence: comments.at(-1)?.sequence };
   await connection.call("TicketService/MarkMyTicketRead", read, { signal: session.signal });
   await refreshTickets(session);
@@ -148,10 +148,18 @@ export function TicketFooter({ session }) {
   const version = isLive
     ? []
     : [conversation.items.value.length, outbox.entries.value.filter((entry) => entry.isStored).length];
-  const pollMs = isResolved ? RESOLVED_POLL_MS : ACTIVE_POLL_MS;
+  // Staff can undo the resolution of a chat that has just ended.
+  const hasJustEnded = connection.now() - Number(conversation.items.value.at(-1)?.wallMs ?? 0) < RESOLVED_POLL_MS;
+  const pollMs = isResolved && !hasJustEnded ? RESOLVED_POLL_MS : ACTIVE_POLL_MS;
   const { error } = useQuery(
     (signal) => loadTicket(session, signal),
-    [id || conversation.ticketId.value, isOngoing, isVisible, version],
+    [
+      id || conversation.ticketId.value,
+      isOngoing,
+      isVisible,
+      version,
+      !!ticket?.unread && conversation.isScrolledUp.value,
+    ],
     isVisible && !isOngoing ? pollMs : 0,
   );
   const showsEmail = ticket && (!isLive || conversation.isWaiting.value);

@@ -101,7 +101,7 @@ impl Chatwoot {
             let reply = CannedReply {
                 shortcut: text(&response["short_code"]),
                 text: text(&response["content"]),
-                owner: None,
+                ..CannedReply::default()
             };
             placeholders::add_reply(batch, &text(&response["id"]), reply);
         }

@@ -35,8 +35,10 @@ pub(super) fn add_reply(batch: &mut Batch, id: &str, mut reply: CannedReply) {
 
 fn variable(placeholder: &str) -> Option<&'static str> {
     match placeholder.rsplit_once('.')? {
-        ("ticket.requester" | "contact", "name" | "first_name") => Some("customer.name"),
-        ("current_user" | "ticket.assignee" | "agent", "name" | "first_name") => Some("agent.name"),
+        ("ticket.requester" | "contact", "name") => Some("customer.name"),
+        ("ticket.requester" | "contact", "first_name") => Some("customer.first_name"),
+        ("current_user" | "ticket.assignee" | "agent", "name") => Some("agent.name"),
+        ("current_user" | "ticket.assignee" | "agent", "first_name") => Some("agent.first_name"),
         ("ticket" | "conversation", "id") => Some("conversation.id"),
         _ => None,
     }

@@ -201,7 +201,7 @@ async fn reads_macros_and_keeps_restricted_articles_internal() {
     let fake = Fake::start(answer).await;
     let (batch, _) = fake.read_all(&source(&fake)).await;
     let Item::CannedReply(greeting) = &batch.items[4] else { panic!("{:?}", batch.items[4]) };
-    assert_eq!(greeting.text, "Hi {{customer.name}}, see {{attribute.ticket.link}}");
+    assert_eq!(greeting.text, "Hi {{customer.first_name}}, see {{attribute.ticket.link}}");
     assert_eq!(greeting.owner.as_ref().unwrap().email, ADMIN);
     let Some(Item::Article(article)) = batch.items.last() else { panic!("there is no article") };
     let links = "[Versand](42), [Konto](43), [Post](https://other.example/hc/de/articles/44)";

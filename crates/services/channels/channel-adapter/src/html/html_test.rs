@@ -1,6 +1,8 @@
 //! Tests of the sanitizer, and of the conversions between HTML and text.
 
-use super::{from_mail_text, from_text, sanitize, sanitize_mail, to_text};
+use super::{
+    from_mail_text, from_text, sanitize, sanitize_mail, sanitize_written, to_text, to_text_part,
+};
 
 #[test]
 fn sanitizer_keeps_the_content_of_mail() {
@@ -103,6 +105,44 @@ fn text_has_one_row_of_a_table_on_each_line() {
         "<tr><td><p>Tent</p></td><td></td><td><p>120</p></td></tr></table>Thanks"
     ));
     assert_eq!(text, "Order\nItem | Note | Price\nTent | | 120\nThanks");
+}
+
+#[test]
+fn text_keeps_what_formatting_means() {
+    for (html, expected) in [
+        ("Pay <s>90</s> <b>70</b>", "Pay ~~90~~ 70"),
+        ("<span style='text-decoration:LINE-THROUGH'><span>a</span> b </span>c", "~~a b~~ c"),
+        ("<del><div>a</div><div><s>b</s></div></del>c<s> </s>", "~~a~~\n~~b~~\nc"),
+        ("10<sup>3</sup> H<sub>2</sub>O 2<sup>n+1</sup> 1<sup>st</sup>", "10³ H₂O 2^(n+1) 1st"),
+        ("<ol start=3><li>a<ul><li>b</ul><li>c<li value=9>d</ol>", "3. a\n   - b\n4. c\n9. d"),
+        ("<ol type=a><li>a</li><ol type=I start=4><li>b</ol><li>c</ol>", "a. a\n   IV. b\nb. c"),
+        ("<ol><li><a href=https://a.test>a.test</a></ol>", "1. a.test"),
+        ("<table><tr><td colspan=2>Total<td>70</table>", "Total | | 70"),
+        ("<sup>1<a href=https://a.test>2</sup></a>", "¹² (https://a.test)"),
+    ] {
+        assert_eq!(to_text(html), expected);
+    }
+    assert_eq!(to_text_part("See <img alt=map.png><img alt=''>"), "See [map.png]");
+}
+
+#[test]
+fn text_part_keeps_each_cell_of_a_written_table_in_its_column() {
+    let rows = concat!(
+        "<tr><td><td>Net<td>Tax<tr><td rowspan=2>Tent<br>red<td>90<td rowspan=3>9<tr><td>70",
+        "<tr><td colspan=2><td>free<tr><td>Sum<td><td>9</table>Thanks<br>Ann"
+    );
+    assert_eq!(
+        to_text_part(&sanitize_written(&format!("<table>{rows}"))),
+        "| Net | Tax\nTent red | 90 | 9\n| 70\n| | | free\nSum | | 9\nThanks\nAnn"
+    );
+    assert_eq!(to_text_part("<table><tr><td><td>Ann<br>Acme</table>"), "Ann\nAcme");
+}
+
+#[test]
+fn written_table_gets_lines_unless_it_has_a_style_of_its_own() {
+    assert!(sanitize_written("<table><tr><td>a").starts_with(r#"<table border="1""#));
+    assert!(sanitize_written(r#"<table dir="rtl"><tr><td>a"#).contains(r#"border="1""#));
+    assert!(!sanitize_written("<table width=600><tr><td>a").contains("border"));
 }
 
 #[test]

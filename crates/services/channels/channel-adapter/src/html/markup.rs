@@ -11,6 +11,7 @@ pub fn from_text(text: &str) -> String {
     let element = |style: Style| match style {
         Style::Bold => "b",
         Style::Italic => "i",
+        Style::Strike => "s",
         Style::Code => "code",
     };
     let mut html = String::new();

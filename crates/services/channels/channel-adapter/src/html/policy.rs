@@ -23,7 +23,7 @@ pub(super) const BLOCKS: &[&str] = &[
 pub(super) const ATTRIBUTES: &[&str] = &[
     "align", "alt", "bgcolor", "border", "cellpadding", "cellspacing", "class", "color", "colspan",
     "dir", "face", "height", "href", "lang", "rowspan", "size", "span", "src", "start", "style",
-    "title", "valign", "width",
+    "title", "type", "valign", "value", "width",
 ];
 #[rustfmt::skip]
 const PROPERTIES: &[&str] = &[

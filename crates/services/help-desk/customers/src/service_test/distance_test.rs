@@ -22,6 +22,10 @@ impl PersonalData for Distant {
         sleep(SERVER_CALL_WAIT / 2).await;
         Ok(())
     }
+
+    async fn redact(&self, _: &DataSubject, _: &service_kit::Redaction) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 /// Registers five distant services, which last for as long as the result is kept.

@@ -52,6 +52,10 @@ impl PersonalData for Notes {
         writes.delete::<Pointer>(NOTE_ID);
         self.store.commit(2, writes).await.map(drop)
     }
+
+    async fn redact(&self, _: &DataSubject, _: &service_kit::Redaction) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 fn erasure_of_bob() -> EraseCustomerRequest {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use inbox_stream::topics::{self, changed_ids};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto_api::v1::Refusal;
@@ -16,7 +17,6 @@ use service_kit::{Entity as _, ServiceContext, Snapshot};
 use ticket_records::scan::{ANSWER_BYTES, mentioned_in};
 use tokio::time::timeout;
 
-use super::topics::{self, changed_ids};
 use crate::stored::{
     CellChanges, ChangedTicket, EntryRecord, Notification, ReplicaAnswer, TicketRecord,
 };

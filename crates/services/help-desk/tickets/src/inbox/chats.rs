@@ -3,11 +3,11 @@
 //! The lines of a live chat reach its ticket only later, because each copy costs log entries. While a
 //! client lists a colleague's chat, its node reads the conversations instead, once for all streams.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto_api::v1::{ConversationState, ConversationSummary, ListConversationsRequest, Refusal};
+use inbox_stream::subscriber::Chats;
+use proto_api::v1::{ConversationState, ListConversationsRequest, Refusal};
 use tokio::time::sleep;
 
 use super::Inbox;
@@ -16,9 +16,6 @@ const READ_PAUSE: Duration = Duration::from_secs(2);
 const PAGE_SIZE: u32 = 1_000;
 /// The pages of one state. The lists show later chats as their tickets know them.
 const PAGES_MAX: usize = 10;
-
-/// The live chats that agents have, by conversation ID.
-pub(super) type Chats = BTreeMap<String, ConversationSummary>;
 
 /// Tells the streams about the chats in their focus, until it is dropped.
 pub(super) async fn run(inbox: Arc<Inbox>) {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join3;
+use inbox_stream::subscriber::{Change, Subscriber};
+use inbox_stream::view_counts::CountState;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
 use service_kit::CELL_WAIT;
@@ -14,8 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use super::Inbox;
 use super::changes::POLL_WAIT;
-use super::subscriber::{Change, Subscriber};
-use super::view_counts::CountState;
 use super::watcher::TICK_INTERVAL;
 use crate::stored::replica_query::Kind;
 use crate::stored::{

@@ -10,6 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use inbox_stream::focus::RecentChanges;
+use inbox_stream::presence::Viewers;
+use inbox_stream::subscriber::{Subscriber, Tick};
+use inbox_stream::topics::{self, USER_KIND, changed_ids};
 use platform::AbortOnDrop;
 use proto_api::v1::Refusal;
 use service_kit::{Entity as _, ListAnnouncer, StaffUser, group_name};
@@ -17,11 +21,7 @@ use ticket_records::model::Policy;
 use tokio::time::{Instant, sleep};
 
 use super::Inbox;
-use super::focus::RecentChanges;
 use super::follower::Follower;
-use super::presence::Viewers;
-use super::subscriber::{Subscriber, Tick};
-use super::topics::{self, USER_KIND, changed_ids};
 use crate::stored::{NodePresence, SavedViews};
 use crate::v1::InboxTopic;
 use crate::{Shared, views};

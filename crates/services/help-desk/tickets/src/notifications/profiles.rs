@@ -15,12 +15,13 @@ use crate::v1::{self, NotificationTopic};
 use crate::{Service, Shared};
 
 const DEVICES_MAX: usize = 10;
-const TOPICS: [NotificationTopic; 6] = [
+const TOPICS: [NotificationTopic; 7] = [
     NotificationTopic::Assignments,
     NotificationTopic::Mentions,
     NotificationTopic::Sla,
     NotificationTopic::Rules,
     NotificationTopic::Replies,
+    NotificationTopic::Following,
     NotificationTopic::Other,
 ];
 

@@ -46,6 +46,7 @@ impl Summary<'_> {
             NotificationKind::SlaBreached => "server.notifications.slaBreached",
             NotificationKind::CustomerReplied => "server.notifications.replied",
             NotificationKind::Rule => "server.notifications.rule",
+            kind if kind.is_for_followers() => "server.notifications.followed",
             _ => "server.notifications.other",
         };
         locales::format(self.language, key, &[("id", notification.ticket_id.as_str())])

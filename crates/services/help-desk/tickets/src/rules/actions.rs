@@ -4,15 +4,15 @@ use proto_api::v1::Refusal;
 use records::Key;
 use service_kit::require;
 use text::is_blank;
-use ticket_model::fill_variables;
+use ticket_model::{RULE_VARIABLES, fill_named, fill_variables};
 use ticket_records::check;
 use ticket_records::model::{self, Policy};
 
 use crate::edit::Edit;
 use crate::messages::Comment;
 use crate::v1::{
-    EntryKind, Macro, NotificationKind, RuleActions, RuleOutcome, Ticket, TicketChanges,
-    TicketSource, TicketStatus,
+    EntryKind, Macro, NotificationKind, RuleActions, RuleOutcome, TicketChanges, TicketSource,
+    TicketStatus,
 };
 
 /// The kind of the records in which the `webhooks` service keeps its endpoints.
@@ -111,10 +111,19 @@ impl Edit<'_> {
 }
 
 pub(super) fn check_variables(field: &str, text: &str) -> Result<(), Refusal> {
-    let filled = fill_variables(text, &Ticket::default(), "");
+    require_known(field, text, RULE_VARIABLES)
+}
+
+/// Refuses a text with a variable that is not among `names`.
+pub(crate) fn require_known<const N: usize>(
+    field: &str,
+    text: &str,
+    names: [&str; N],
+) -> Result<(), Refusal> {
+    let filled = fill_named(text, names, [""; N]);
     let unknown = filled.find("{{").and_then(|at| filled[at..].split_inclusive("}}").next());
     let name = service_kit::truncate(unknown.unwrap_or_default(), 64);
-    let known = "{{customer.name}}, {{agent.name}} and {{ticket.id}}";
+    let known = ["{{", &names.join("}}, {{"), "}}"].concat();
     let problem = format!("has {name}, but can use only {known}");
     require(unknown.is_none(), field, problem.as_str())
 }

@@ -11,8 +11,8 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::refusal;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataClass, Entity as _, Scan, Stored, Transaction, UnverifiedAccess,
-    contended, locate_conversation, one_line, retry_on_conflict, short_hash,
+    Address, DAY_MS, DataClass, DataSubject, Entity as _, Redaction, Scan, Stored, Transaction,
+    UnverifiedAccess, contended, locate_conversation, one_line, retry_on_conflict, short_hash,
 };
 use tokio::time::timeout;
 
@@ -35,11 +35,7 @@ service_kit::entity!(|run| Run {
         Address { account: run.account.clone(), customer: run.customer.clone() }.index_key()
     ],
     due_at_ms: run.due_wall_ms,
-    expires_at_ms: if run.ticket_id.is_empty() {
-        DataClass::Transcripts.expiry(run.started_wall_ms)
-    } else {
-        DataClass::Tickets.expiry(run.started_wall_ms)
-    },
+    expires_at_ms: DataClass::Tickets.expiry(run.started_wall_ms),
 });
 
 /// Orders the changes that bots make for a customer, so that each one counts all earlier ones.
@@ -282,6 +278,28 @@ impl Service {
             (Run::KIND, value)
         };
         Ok(self.runs_of(customer).await?.into_iter().map(export).collect())
+    }
+
+    /// Removes secrets from the runs in redacted tickets and conversations.
+    pub(crate) async fn redact_runs(
+        &self,
+        subject: &DataSubject,
+        redaction: &Redaction,
+    ) -> Result<(), Refusal> {
+        let redact = |run: &mut Run| {
+            let values = run.call.iter_mut().flat_map(|call| call.values.values_mut());
+            for text in values.chain([&mut run.reply, &mut run.problem]) {
+                redaction.mask_excerpt(text);
+            }
+        };
+        for (cell, run) in self.runs_of(&subject.identity).await? {
+            if redaction.ticket_ids.contains(&run.ticket_id)
+                || subject.conversation_ids.contains(&run.conversation_id)
+            {
+                self.context.store.amend(cell, &run.run_id, redact).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes a customer's runs.

@@ -244,8 +244,12 @@ pub(super) fn add_macro(batch: &mut Batch, found: &Value, owners: &[Value]) {
         batch.skip(ItemKind::CannedReply, &id, SkipReason::Incomplete, detail);
     }
     let owner = macro_owner(found).and_then(|owner| with_id(owners, &Value::from(owner)));
-    let reply =
-        CannedReply { shortcut: text(&found["title"]), text: body, owner: owner.map(staff) };
+    let reply = CannedReply {
+        shortcut: text(&found["title"]),
+        text: body,
+        html: String::new(),
+        owner: owner.map(staff),
+    };
     placeholders::add_reply(batch, &id, reply);
 }
 

@@ -1,0 +1,294 @@
+//! Runs a [`RedactionJob`] until it has reached every copy.
+//!
+//! A pass changes the tickets first, because staff look at those. It then changes the transcripts and
+//! the other services, and lets Sync copy what the open conversations have gained. A second pass finds
+//! what Sync, a merge or a reply has copied during the first.
+//!
+//! Invariant: every step can be repeated, and the job ends only after two whole passes in a row.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::RedactConversationRequest;
+use records::Record;
+use requests::errors::is_conversation_gone;
+use service_kit::redaction::Secrets;
+use service_kit::{
+    Address, DataSubject, Entity as _, MINUTE_MS, PersonalData, Redaction, RetryPolicy,
+    ServiceContext, Stored, Timer, Transaction, retry_on_conflict,
+};
+use ticket_model::v1::GetTicketRequest;
+use ticket_records::entities::part_id;
+use ticket_records::model::parse_id;
+use ticket_records::stored::{EntryRecord, RedactionJob};
+use tokio::time::{sleep, timeout};
+
+use crate::timeline::{Rewrite, Visited};
+
+const RETRY: RetryPolicy = RetryPolicy::growing(1_000, MINUTE_MS);
+const PASSES: usize = 2;
+/// The tickets that one job follows through merges and splits.
+const TICKETS_MAX: usize = 1_000;
+const CONCURRENT_TRANSCRIPTS: usize = 16;
+/// How long a caller waits for a job.
+const COMPLETION_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Waits briefly for a job, and returns true if it has completed.
+pub async fn await_completion(context: &ServiceContext, cell: u32, id: &str) -> bool {
+    let completed = async {
+        while !matches!(context.store.get::<RedactionJob>(cell, id).await, Ok(None)) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(COMPLETION_WAIT, completed).await.is_ok()
+}
+
+/// The timer of [`RedactionJob`].
+pub(crate) struct Redactor(pub(crate) ServiceContext);
+
+#[async_trait::async_trait]
+impl Timer for Redactor {
+    fn kind(&self) -> &'static str {
+        RedactionJob::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY.delay_ms_max)
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let store = &self.0.store;
+        let mut job = Stored::<RedactionJob>::decode(due)?;
+        if !job.value.ticket_id.is_empty() {
+            let result = Box::pin(self.apply(cell, &job.value)).await;
+            let next = match &result {
+                Ok(()) => RedactionJob {
+                    id: job.value.id.clone(),
+                    needs_purge: job.value.needs_purge,
+                    due_wall_ms: 1,
+                    ..RedactionJob::default()
+                },
+                Err(refused) => {
+                    self.0.log_failure("redact a message", refused);
+                    let due_wall_ms =
+                        RETRY.due_by_age_ms(job.value.created_wall_ms, self.0.now_ms());
+                    RedactionJob { due_wall_ms, ..job.value.clone() }
+                }
+            };
+            let mut writes = Transaction::default();
+            writes.update(&job, &next).use_reserve();
+            match store.commit(cell, writes).await? {
+                Some(revision) if result.is_ok() => job.revision = revision,
+                _ => return Ok(()),
+            }
+        }
+        if job.value.needs_purge {
+            store.request_purge(self.0.now_ms()).await?;
+        }
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&job).delete::<RedactionJob>(&job.value.id);
+        store.commit(cell, writes).await.map(drop)
+    }
+}
+
+/// Returns the customers of the visited tickets, each with their conversations in them.
+fn subjects(tickets: &[Visited]) -> Vec<DataSubject> {
+    let mut by_customer = BTreeMap::<&Address, BTreeSet<&String>>::new();
+    for (identity, ids) in tickets.iter().flat_map(|visited| &visited.conversations) {
+        by_customer.entry(identity).or_default().extend(ids);
+    }
+    // A problem has no customer.
+    by_customer.retain(|identity, _| !identity.customer.is_empty());
+    let subject = |(identity, ids): (&Address, BTreeSet<&String>)| DataSubject {
+        identity: identity.clone(),
+        conversation_ids: ids.into_iter().cloned().collect(),
+    };
+    by_customer.into_iter().map(subject).collect()
+}
+
+impl Redactor {
+    async fn apply(&self, cell: u32, job: &RedactionJob) -> Result<(), Refusal> {
+        for _ in 0..PASSES {
+            match job.note_sequence {
+                0 => Box::pin(self.redact(job)).await?,
+                _ => Box::pin(self.change_note(cell, job)).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn redact(&self, job: &RedactionJob) -> Result<(), Refusal> {
+        let files = job.files.iter().map(|file| (file.id.clone(), file.name.clone()));
+        let mut redaction = Redaction {
+            secrets: Secrets::new(&job.texts),
+            removed_files: files.collect(),
+            ..Redaction::default()
+        };
+        let tickets = self.rewrite_tickets(&job.ticket_id, &redaction, None).await?;
+        for visited in &tickets {
+            redaction.ticket_ids.insert(visited.ticket_id.clone());
+            for (_, content) in &visited.unreleased {
+                redaction.replaced_files.extend(content.replaced_files.clone());
+            }
+        }
+        redaction.replaced_files.retain(|_, replacement| !replacement.is_empty());
+        let subjects = subjects(&tickets);
+        // Neither waits for the other, because a cell that is down can hold up only one of them.
+        let (transcripts, services) = tokio::join!(
+            self.redact_transcripts(job, &subjects),
+            self.redact_in_services(&redaction, &subjects)
+        );
+        transcripts.and(services)?;
+        for visited in &tickets {
+            visited.release_files(&self.0).await?;
+            for id in &visited.open_conversations {
+                self.sync(id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn change_note(&self, cell: u32, job: &RedactionJob) -> Result<(), Refusal> {
+        let id = part_id(&job.ticket_id, job.note_sequence);
+        let Some(Stored { value: note, .. }) = self.0.store.get::<EntryRecord>(cell, &id).await?
+        else {
+            return Ok(());
+        };
+        let nothing = Redaction::default();
+        for visited in self.rewrite_tickets(&job.ticket_id, &nothing, Some(&note)).await? {
+            // The outbox may still use a body that a redaction has replaced. That job releases it.
+            let mut replaced =
+                visited.unreleased.iter().flat_map(|(_, content)| content.replaced_files.values());
+            if replaced.all(String::is_empty) {
+                visited.release_files(&self.0).await?;
+            }
+        }
+        let entry = note.entry();
+        if entry.conversation_id.is_empty() {
+            return Ok(());
+        }
+        self.redact_transcript(RedactConversationRequest {
+            conversation_id: entry.conversation_id.clone(),
+            note: entry.number.into(),
+            note_text: entry.text.clone(),
+            ..RedactConversationRequest::default()
+        })
+        .await?;
+        for service in self.services() {
+            service.change_note(&entry.conversation_id, &job.former_note, &entry.text).await?;
+        }
+        Ok(())
+    }
+
+    /// Rewrites a ticket, and those that its merges and splits lead to.
+    async fn rewrite_tickets(
+        &self,
+        first_id: &str,
+        redaction: &Redaction,
+        note: Option<&EntryRecord>,
+    ) -> Result<Vec<Visited>, Refusal> {
+        let mut tickets = Vec::new();
+        let mut known = BTreeSet::from([first_id.to_owned()]);
+        let mut pending = vec![first_id.to_owned()];
+        while let Some(id) = pending.pop() {
+            if tickets.len() == TICKETS_MAX {
+                tracing::warn!(ticket = first_id, "a redaction has left out some merged tickets");
+                break;
+            }
+            let (cell, _) = parse_id(&id)?;
+            if self.is_abandoned(cell) {
+                continue;
+            }
+            let rewrite = Rewrite { context: &self.0, cell, ticket_id: &id, redaction, note };
+            if let Some(visited) = Box::pin(until_uncontended(&rewrite)).await? {
+                let related = visited.related.iter().filter(|other| known.insert((*other).clone()));
+                pending.extend(related.cloned());
+                tickets.push(visited);
+            }
+        }
+        Ok(tickets)
+    }
+
+    async fn redact_transcripts(
+        &self,
+        job: &RedactionJob,
+        subjects: &[DataSubject],
+    ) -> Result<(), Refusal> {
+        let mut result = Ok(());
+        for subject in subjects {
+            for ids in subject.conversation_ids.chunks(CONCURRENT_TRANSCRIPTS) {
+                let mut calls = Vec::new();
+                for id in ids {
+                    calls.push(self.redact_transcript(RedactConversationRequest {
+                        conversation_id: id.clone(),
+                        texts: job.texts.clone(),
+                        file_ids: job.files.iter().map(|file| file.id.clone()).collect(),
+                        ..RedactConversationRequest::default()
+                    }));
+                }
+                result = join_all(calls).await.into_iter().fold(result, Result::and);
+            }
+        }
+        result
+    }
+
+    async fn redact_transcript(&self, request: RedactConversationRequest) -> Result<(), Refusal> {
+        let (cell, _) = service_kit::locate_conversation(&request.conversation_id)?;
+        match self.0.api.call_as_system(&request).await {
+            Err(refused) if is_conversation_gone(&refused) || self.is_abandoned(cell) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    async fn redact_in_services(
+        &self,
+        redaction: &Redaction,
+        subjects: &[DataSubject],
+    ) -> Result<(), Refusal> {
+        let services = self.services();
+        let mut result = Ok(());
+        for subject in subjects {
+            let mut calls = Vec::new();
+            for service in &services {
+                calls.push(service.redact(subject, redaction));
+            }
+            result = join_all(calls).await.into_iter().fold(result, Result::and);
+        }
+        result
+    }
+
+    /// Returns true if a cell no longer exists. A node that is starting knows no cell yet, and one can
+    /// lead a new cell before it is listed.
+    fn is_abandoned(&self, cell: u32) -> bool {
+        let store = &self.0.store;
+        let cells = store.cells();
+        !cells.is_empty() && !cells.contains(&cell) && store.replica(cell).is_none()
+    }
+
+    fn services(&self) -> Vec<Arc<dyn PersonalData>> {
+        self.0.links.personal_data.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Makes Sync copy a conversation now. A copy that has read it before its redaction then conflicts.
+    async fn sync(&self, conversation_id: &str) -> Result<(), Refusal> {
+        let conversation_id = conversation_id.to_owned();
+        let request = GetTicketRequest { conversation_id, ..GetTicketRequest::default() };
+        match self.0.api.call_as_system(&request).await {
+            Err(refused) if refused.reason() != ErrorReason::NotFound => Err(refused),
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn until_uncontended(rewrite: &Rewrite<'_>) -> Result<Option<Visited>, Refusal> {
+    retry_on_conflict!({
+        match rewrite.run().await {
+            Err(refused) if refused.reason() == ErrorReason::Conflict => {}
+            result => return result,
+        }
+    })
+}

@@ -1,0 +1,31 @@
+//! Removes a secret, or the former text of a note, from every copy of it.
+//!
+//! The `tickets` service has the RPCs. Each commits a `RedactionJob` with its audit entry, and this
+//! crate does the rest:
+//!
+//! - [`request`] decides who may ask for what, and creates the job.
+//! - `job` is its timer. It visits the tickets, the transcripts and the other services, and then asks
+//!   for a purge.
+//! - `timeline` rewrites the records of one ticket, with the pure rules in `fields`.
+//! - `html` removes a secret from a mail's body, and `original` replaces its original.
+//!
+//! Invariant: only the job's record holds the secret, and it drops it before it asks for the purge.
+
+mod fields;
+mod html;
+mod job;
+mod original;
+pub mod request;
+mod timeline;
+
+use std::sync::Arc;
+
+use service_kit::{Registry, ServiceContext};
+
+pub use job::await_completion;
+
+/// Adds the timer of `RedactionJob` to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [files, kept_files]);
+    registry.timers.push(Arc::new(job::Redactor(context.clone())));
+}

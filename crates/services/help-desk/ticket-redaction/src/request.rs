@@ -1,0 +1,144 @@
+//! Checks what staff ask to redact, edit or delete, and turns it into a job.
+
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied};
+use service_kit::redaction::Secrets;
+use service_kit::{ServiceContext, require};
+use ticket_model::v1::{ActorKind, EntryKind, RedactEntryRequest, Ticket, TicketEntry};
+use ticket_records::model::{hash, user_of};
+use ticket_records::stored::{EntryRecord, RedactionJob};
+
+use crate::{fields, html, timeline};
+
+/// Returns the ID of the job of a request, which is the same in each attempt.
+pub fn job_id(caller: &Principal, request_id: &str) -> String {
+    hash(&[&caller.label(), request_id])
+}
+
+fn new_job(id: &str, content: &EntryRecord, now_ms: u64) -> RedactionJob {
+    RedactionJob {
+        id: id.to_owned(),
+        ticket_id: content.ticket_id.clone(),
+        created_wall_ms: now_ms,
+        due_wall_ms: 1,
+        ..RedactionJob::default()
+    }
+}
+
+fn is_author(caller: &Principal, entry: &TicketEntry) -> bool {
+    entry.actor_kind() == ActorKind::Staff && entry.actor == user_of(caller)
+}
+
+/// Returns true unless an agent would change a colleague's ticket. The agent who finds a card number
+/// must be able to remove it at once, so there is no separate permission.
+fn may_redact(caller: &Principal, ticket: &Ticket, entry: &TicketEntry) -> bool {
+    caller.role() != Role::Agent
+        || ticket.is_unassigned()
+        || ticket.assignee == caller.name
+        || is_author(caller, entry)
+}
+
+/// Returns the job that redacts an entry of a ticket that the caller sees.
+///
+/// # Errors
+/// Returns `PERMISSION_DENIED`, or `FIELD_INVALID` for a text or a file that the entry lacks. No
+/// error repeats a text.
+pub async fn redaction(
+    context: &ServiceContext,
+    caller: &Principal,
+    request: &RedactEntryRequest,
+    ticket: &Ticket,
+    content: &EntryRecord,
+) -> Result<RedactionJob, Refusal> {
+    let entry = content.entry();
+    require(entry.kind() == EntryKind::Comment, "sequence", "must be a message or a note")?;
+    if !may_redact(caller, ticket, entry) {
+        return Err(permission_denied("a colleague has this ticket; ask them or a supervisor"));
+    }
+    let is_empty = request.texts.is_empty() && request.attachment_ids.is_empty();
+    require(!is_empty, "texts", "or attachment_ids is required")?;
+    let mut job = new_job(&job_id(caller, &request.request_id), content, context.now_ms());
+    for id in &request.attachment_ids {
+        let file = entry.attachments.iter().find(|file| file.id == *id);
+        let missing = || field_invalid("attachment_ids", "must be files of the entry");
+        job.files.push(file.ok_or_else(missing)?.clone());
+    }
+    let body = timeline::read_body(context, &content.owner_in(ticket), content).await?;
+    let texts = request.texts.clone();
+    let entry = entry.clone();
+    let check = move || texts.iter().try_for_each(|text| check_text(text, &entry, &body));
+    context.env.compute.run(check).await?;
+    Ok(RedactionJob { texts: request.texts.clone(), needs_purge: true, ..job })
+}
+
+fn check_text(text: &str, entry: &TicketEntry, body: &str) -> Result<(), Refusal> {
+    let secrets = Secrets::new(&[text.to_owned()]);
+    require(!secrets.is_empty(), "texts", "must each have at least 3 visible bytes")?;
+    let subject = entry.mail.iter().map(|headers| &headers.subject);
+    let names = entry.attachments.iter().map(|file| &file.name);
+    let mut parts = subject.chain(names).chain([&entry.text]);
+    let is_found = parts.any(|part| secrets.occur_in(part)) || html::mask(body, &secrets) != body;
+    require(is_found, "texts", "must each occur in the entry, and a short one as a whole word")
+}
+
+/// Gives the caller's own note a new text, or deletes it if `text` is `None`. Returns the job that
+/// changes its copies.
+///
+/// # Errors
+/// Returns `PERMISSION_DENIED` for another author's note, `FIELD_INVALID` for any other entry, and
+/// `MESSAGE_EMPTY` if nothing would be left of it.
+pub fn change_note(
+    caller: &Principal,
+    request_id: &str,
+    content: &mut EntryRecord,
+    text: Option<&str>,
+    now_ms: u64,
+) -> Result<RedactionJob, Refusal> {
+    let entry = content.entry();
+    require(fields::is_note(entry) && !entry.deleted, "sequence", "must be a note")?;
+    if !is_author(caller, entry) {
+        return Err(permission_denied("only its author can change a note; redact it instead"));
+    }
+    match text {
+        Some(text) if entry.attachments.is_empty() => requests::validate::text(text).map(drop)?,
+        Some(text) => requests::validate::text_or_empty(text).map(drop)?,
+        None => {}
+    }
+    let job = RedactionJob {
+        note_sequence: entry.sequence,
+        former_note: entry.text.clone(),
+        needs_purge: text.is_none(),
+        ..new_job(&job_id(caller, request_id), content, now_ms)
+    };
+    let latest = TicketEntry {
+        text: text.unwrap_or_default().to_owned(),
+        deleted: text.is_none(),
+        edited_wall_ms: now_ms.max(entry.edited_wall_ms + 1),
+        ..TicketEntry::default()
+    };
+    fields::update_note(content, &latest);
+    Ok(job)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agent_redacts_in_a_colleagues_ticket_only_what_they_wrote() {
+        let caller =
+            |role: Role| Principal { role: role.into(), name: "ana".into(), ..Default::default() };
+        let ticket = |assignee: &str| Ticket { assignee: assignee.into(), ..Ticket::default() };
+        let message = TicketEntry { actor_kind: ActorKind::Customer.into(), ..Default::default() };
+        let own = TicketEntry {
+            actor_kind: ActorKind::Staff.into(),
+            actor: "ana".into(),
+            ..Default::default()
+        };
+        assert!(may_redact(&caller(Role::Agent), &ticket(""), &message));
+        assert!(may_redact(&caller(Role::Agent), &ticket("ana"), &message));
+        assert!(may_redact(&caller(Role::Agent), &ticket("ben"), &own));
+        assert!(!may_redact(&caller(Role::Agent), &ticket("ben"), &message));
+        assert!(may_redact(&caller(Role::Supervisor), &ticket("ben"), &message));
+    }
+}

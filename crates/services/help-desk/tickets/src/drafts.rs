@@ -1,0 +1,207 @@
+//! Drafts, which follow their author to another computer.
+//!
+//! Invariants:
+//! - Only its author reads a draft, and only while they may see its ticket.
+//! - The commit that sends a draft empties it. A save must name the version that it replaces, so a late
+//!   one cannot bring the draft back.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::no_routing_config;
+use requests::normalize;
+use service_kit::{
+    Address, Entity as _, Order, Scan, Transaction, check_revision, principal, require,
+};
+use ticket_records::drafts::drafts_prefix;
+use ticket_records::entities::{recipient_key, user_prefix};
+use ticket_records::model::user_of;
+
+use crate::stored::DraftRecord;
+use crate::v1::{self, Draft};
+use crate::{Service, Shared};
+
+/// The number of a cell's drafts in a list.
+const LISTED_MAX: u32 = 100;
+/// A list takes no more drafts once their contents have this size.
+const LISTED_BYTES_MAX: usize = 1 << 20;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::SaveDraftRequest where cell = cell_of(service, request).ok()
+        => save(service, request, call).await,
+    v1::ListDraftsRequest => list(service, call).await,
+});
+
+impl Service {
+    /// Returns the caller's drafts in a ticket that they may see.
+    pub(crate) async fn drafts_in(
+        &self,
+        cell: u32,
+        ticket_id: &str,
+        caller: &Principal,
+    ) -> Result<Vec<Draft>, Refusal> {
+        let prefix = drafts_prefix(ticket_id, &user_of(caller));
+        let scan = Scan::prefix(DraftRecord::KIND, Order::Id, &prefix);
+        let page = self.context.store.scan::<DraftRecord>(cell, scan).await?;
+        Ok(page.items.into_iter().filter_map(|found| found.value.draft).collect())
+    }
+
+    /// Returns the writes that empty the caller's draft, for the commit that sends it.
+    pub(crate) async fn empty_draft(
+        &self,
+        cell: u32,
+        sent: Draft,
+        caller: &Principal,
+    ) -> Result<Transaction, Refusal> {
+        let record =
+            DraftRecord { user: user_of(caller), draft: Some(sent), recipient_keys: Vec::new() };
+        Ok(self.replace_draft(cell, record, u64::MAX).await?.0)
+    }
+
+    /// Returns the writes that store a draft, and its new time. The stored one must not be newer than
+    /// `known_wall_ms`.
+    async fn replace_draft(
+        &self,
+        cell: u32,
+        mut record: DraftRecord,
+        known_wall_ms: u64,
+    ) -> Result<(Transaction, u64), Refusal> {
+        let stored = self.context.store.get::<DraftRecord>(cell, &record.id()).await?;
+        let stored_wall_ms = stored.as_ref().map_or(0, |found| found.value.draft().saved_wall_ms);
+        if stored_wall_ms > known_wall_ms {
+            check_revision("draft", stored_wall_ms, known_wall_ms)?;
+        }
+        let saved_wall_ms = self.context.now_ms().max(stored_wall_ms + 1);
+        record.draft.get_or_insert_default().saved_wall_ms = saved_wall_ms;
+        let mut writes = Transaction::default();
+        writes.create_or_update(stored.as_ref(), &record);
+        Ok((writes, saved_wall_ms))
+    }
+
+    /// Deletes a cell's drafts that are addressed to a person.
+    pub(crate) async fn erase_drafts_to(&self, cell: u32, person: &Address) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = Scan::index_key(DraftRecord::KIND, &recipient_key(&person.customer));
+        let mut pages = store.pages(cell, scan);
+        while let Some(page) = pages.next_page::<DraftRecord>().await? {
+            let mut writes = Transaction::default();
+            for found in page {
+                writes.delete::<DraftRecord>(&found.value.id());
+            }
+            if !writes.is_empty() {
+                store.commit(cell, writes).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the cell that stores a draft. For a new mail, that is the cell that would send it.
+fn cell_of(service: &Service, request: &v1::SaveDraftRequest) -> Result<u32, Refusal> {
+    let cluster = &service.context.cluster;
+    match &request.draft {
+        Some(draft) if !draft.ticket_id.is_empty() => Ok(service.locate(&draft.ticket_id)?.0),
+        Some(draft) if !draft.content.is_empty() => {
+            require(!request.account.is_empty(), "account", "is required for a new mail")?;
+            let first = request.recipients.first().map(|address| normalize::customer(address));
+            cluster.cell_for_customer(&request.account, &first.unwrap_or_default())
+        }
+        _ => cluster.first_cell().ok_or_else(no_routing_config),
+    }
+}
+
+async fn save(
+    service: &Service,
+    request: &v1::SaveDraftRequest,
+    call: &ForwardCall,
+) -> Result<v1::SaveDraftResponse, Refusal> {
+    let caller = principal(call)?;
+    let given = request.draft.clone().unwrap_or_default();
+    let is_new_mail = given.ticket_id.is_empty();
+    require(!(is_new_mail && given.note), "draft.ticket_id", "is required for a note")?;
+    let cell = cell_of(service, request)?;
+    let named = request.recipients.iter().filter(|_| !given.content.is_empty());
+    let keys = BTreeSet::from_iter(named.map(|to| recipient_key(&normalize::customer(to))));
+    let rule = || async {
+        let mut draft = given.clone();
+        let mut ticket = None;
+        if !is_new_mail {
+            let (_, found) = service.visible(&given.ticket_id, caller).await?;
+            draft.ticket_id = found.value.id();
+            ticket = Some(found);
+        }
+        let record = DraftRecord {
+            user: user_of(caller),
+            draft: Some(draft),
+            recipient_keys: Vec::from_iter(keys.iter().cloned()),
+        };
+        let (mut writes, saved_wall_ms) =
+            service.replace_draft(cell, record, given.saved_wall_ms).await?;
+        // A draft must not outlive a ticket that is being deleted.
+        if let Some(ticket) = &ticket {
+            writes.require_unchanged(ticket);
+        }
+        Ok((writes, v1::SaveDraftResponse { saved_wall_ms }))
+    };
+    service.context.store.write(call, cell, &request.request_id, rule).await
+}
+
+/// Returns a cell's newest drafts that the caller may read, and true if it has no others.
+async fn list_cell(
+    service: &Service,
+    cell: u32,
+    caller: &Principal,
+) -> Result<(Vec<Draft>, bool), Refusal> {
+    let all = Scan::prefix(DraftRecord::KIND, Order::IndexKey, &user_prefix(&user_of(caller)));
+    let scan = Scan { reverse: true, limit: LISTED_MAX, ..all };
+    let page = service.context.store.scan::<DraftRecord>(cell, scan).await?;
+    let mut checks = Vec::new();
+    for draft in page.items.into_iter().filter_map(|found| found.value.draft) {
+        checks.push(async move {
+            if !draft.ticket_id.is_empty() {
+                service.visible(&draft.ticket_id, caller).await?;
+            }
+            Ok::<_, Refusal>(draft)
+        });
+    }
+    let mut drafts = Vec::new();
+    for checked in join_all(checks).await {
+        match checked {
+            Ok(draft) => drafts.push(draft),
+            Err(refused) if refused.reason() == ErrorReason::NotFound => {}
+            Err(refused) => return Err(refused),
+        }
+    }
+    Ok((drafts, page.next_cursor.is_empty()))
+}
+
+async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListDraftsResponse, Refusal> {
+    let caller = principal(call)?;
+    let answers = service.context.store.ask_cells(|cell| list_cell(service, cell, caller)).await;
+    let mut complete = answers.require_all().is_ok();
+    let mut newest_first = Vec::new();
+    for (drafts, is_all) in answers.found {
+        newest_first.extend(drafts);
+        complete &= is_all;
+    }
+    newest_first.sort_by_key(|draft| Reverse(draft.saved_wall_ms));
+    let mut drafts = Vec::<Draft>::new();
+    let mut bytes = 0;
+    for draft in newest_first {
+        if bytes >= LISTED_BYTES_MAX {
+            complete = false;
+            break;
+        }
+        // A new mail leaves an older copy behind when its recipient is in another cell.
+        let is_older_copy =
+            draft.ticket_id.is_empty() && drafts.iter().any(|newer| newer.ticket_id.is_empty());
+        if !is_older_copy {
+            bytes += draft.content.len();
+            drafts.push(draft);
+        }
+    }
+    Ok(v1::ListDraftsResponse { drafts, complete })
+}

@@ -1,0 +1,189 @@
+//! The full list of a search: all matches by age, their number, and the passages that match.
+//!
+//! The index of each cell applies the filters and the caller's rights, so the count reveals no hidden
+//! ticket. The page token is the place of the last match, so new tickets do not shift later pages.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use fulltext::{Highlighter, Passage};
+use futures::future::{try_join, try_join_all};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::limits::PageLimits;
+use requests::{normalize, validate};
+use service_kit::{Address, invalid_page_token, principal, require};
+use ticket_records::criteria::Criteria;
+use ticket_records::entities::parts;
+
+use crate::list::check_filter;
+use crate::search_index::{self, TEXT_BYTES_MAX, comment_parts, position_at, ticket_parts};
+use crate::stored::{EntryRecord, TicketRecord};
+use crate::v1::{self, EntryKind, TextSpan, TicketFilter, TicketMatch};
+use crate::{Service, Shared, replica};
+
+const PAGE: PageLimits = PageLimits { default: 25, max: 100 };
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::SearchTicketsRequest => search(service, request, call).await,
+});
+
+/// A match's place in the list, which descends.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    position: u64,
+    cell: u32,
+}
+
+impl Place {
+    fn parse(token: &str) -> Result<Option<Self>, Refusal> {
+        if token.is_empty() {
+            return Ok(None);
+        }
+        let place = token.split_once('.').and_then(|(position, cell)| {
+            Some(Self { position: position.parse().ok()?, cell: cell.parse().ok()? })
+        });
+        place.map(Some).ok_or_else(invalid_page_token)
+    }
+
+    fn token(self) -> String {
+        format!("{}.{}", self.position, self.cell)
+    }
+}
+
+/// Returns the positions in a cell that are within the request's dates and follow the `last` match.
+fn positions(request: &v1::SearchTicketsRequest, last: Option<Place>, cell: u32) -> Range<u64> {
+    let mut end = match request.before_wall_ms {
+        0 => u64::MAX,
+        before_ms => position_at(before_ms),
+    };
+    if let Some(last) = last {
+        end = end.min(last.position.saturating_add(u64::from(cell < last.cell)));
+    }
+    position_at(request.from_wall_ms)..end
+}
+
+fn checked_customers(request: &v1::SearchTicketsRequest) -> Result<Vec<Address>, Refusal> {
+    let mut customers = Vec::new();
+    for given in &request.customers {
+        let customer = normalize::customer(&given.customer);
+        validate::name("customers.account", &given.account)?;
+        validate::customer_id(&customer)?;
+        customers.push(Address { account: given.account.clone(), customer });
+    }
+    Ok(customers)
+}
+
+async fn search(
+    service: &Service,
+    request: &v1::SearchTicketsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SearchTicketsResponse, Refusal> {
+    let last = Place::parse(&request.page_token)?;
+    let is_period = request.before_wall_ms == 0 || request.from_wall_ms < request.before_wall_ms;
+    require(is_period, "before_wall_ms", "must be later than `from_wall_ms`")?;
+    let customers = checked_customers(request)?;
+    let mut filter = TicketFilter {
+        query: request.query.trim().to_owned(),
+        conditions: request.conditions.clone(),
+        assignee: request.assignee.clone(),
+        ..TicketFilter::default()
+    };
+    check_filter(&mut filter)?;
+    let size = PAGE.size(request.page_size);
+    let policy = service.policy()?;
+    let criteria = Criteria::new(&policy, principal(call)?, filter);
+    let newest = |cell| {
+        let positions = positions(request, last, cell);
+        let found = search_index::newest(service, cell, &criteria, &customers, positions, size);
+        // An index answers without a quorum, but its tickets cannot be read. Such a cell is missing.
+        try_join(found, replica::current_revision(service, cell))
+    };
+    let answers = service.context.store.ask_cells(newest).await;
+
+    let mut count = 0;
+    let mut hits = Vec::new();
+    for (cell, (found, _)) in answers.cells.into_iter().zip(answers.found) {
+        count += found.total;
+        let placed = found.hits.into_iter();
+        hits.extend(placed.map(|hit| (Place { position: hit.position, cell }, hit.id)));
+    }
+    hits.sort_by_key(|(place, _)| Reverse(*place));
+    hits.truncate(size);
+    let page_end = hits.last().filter(|_| count > hits.len() as u64);
+
+    let highlighter = Highlighter::new(&request.query);
+    let mut reads = Vec::new();
+    for (place, id) in &hits {
+        reads.push(read_match(service, place.cell, id, &criteria, &highlighter));
+    }
+    let matches = Vec::from_iter(try_join_all(reads).await?.into_iter().flatten());
+    Ok(v1::SearchTicketsResponse {
+        count: count.saturating_sub((hits.len() - matches.len()) as u64),
+        matches,
+        next_page_token: page_end.map(|(place, _)| place.token()).unwrap_or_default(),
+        missing_cells: answers.missing_cells,
+    })
+}
+
+/// Reads a hit's ticket. Returns `None` if it has ceased to match since it was indexed.
+async fn read_match(
+    service: &Service,
+    cell: u32,
+    id: &str,
+    criteria: &Criteria<'_>,
+    highlighter: &Highlighter,
+) -> Result<Option<TicketMatch>, Refusal> {
+    let found = service.context.store.get::<TicketRecord>(cell, id).await?;
+    let Some(record) = found.map(|stored| stored.value) else { return Ok(None) };
+    let ticket = record.ticket();
+    if !criteria.contains(&record) || !ticket.merged_into.is_empty() {
+        return Ok(None);
+    }
+    let heading = format!("{} {} {}", ticket.ticket_id, ticket.subject, ticket.customer_name);
+    let mut passage = Passage::new(highlighter, &heading, &ticket.preview);
+    for part in ticket_parts(&record) {
+        passage.consider(part, false);
+    }
+    let from_note = consider_comments(service, cell, id, &mut passage).await?;
+    let spans = |text: &str| {
+        let span = |(text, matches): (&str, bool)| TextSpan { text: text.to_owned(), matches };
+        highlighter.spans(text).into_iter().map(span).collect()
+    };
+    Ok(Some(TicketMatch {
+        subject: spans(&ticket.subject),
+        customer_name: spans(&ticket.customer_name),
+        excerpt: spans(&passage.excerpt()),
+        from_note,
+        ticket: record.ticket,
+    }))
+}
+
+/// Reads as much of a ticket as the index has, until the passage is complete. Returns true if the
+/// passage is then from a note.
+async fn consider_comments(
+    service: &Service,
+    cell: u32,
+    id: &str,
+    passage: &mut Passage<'_>,
+) -> Result<bool, Refusal> {
+    let mut pages = service.context.store.pages(cell, parts::<EntryRecord>(id));
+    let mut bytes = 0;
+    let mut from_note = false;
+    while !passage.is_complete()
+        && bytes < TEXT_BYTES_MAX
+        && let Some(page) = pages.next_page::<EntryRecord>().await?
+    {
+        let entries = Vec::from_iter(page.into_iter().filter_map(|stored| stored.value.entry));
+        for comment in entries.iter().filter(|entry| entry.kind() == EntryKind::Comment) {
+            for (at, part) in comment_parts(comment).into_iter().enumerate() {
+                if bytes < TEXT_BYTES_MAX && passage.consider(part, at == 0) {
+                    from_note = !comment.public;
+                }
+                bytes += part.len();
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(from_note)
+}

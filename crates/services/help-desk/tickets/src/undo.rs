@@ -1,0 +1,195 @@
+//! Takes back a staff user's change of a ticket's status.
+//!
+//! Invariants:
+//! - While a change can be undone, the automatic messages and the jobs that follow from it wait.
+//! - An undo runs no rule, and tells the customer nothing.
+//! - An undo overwrites nothing: a later status or message makes the change final, and after any
+//!   other change only the status returns.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::validate;
+use service_kit::{Purpose, Transaction, not_allowed, principal, require};
+use ticket_records::model::{self, user_of};
+
+use crate::edit::{Actor, Edit};
+use crate::messages::UNDO_MS;
+use crate::stored::{Job, RuleState, StatusUndo};
+use crate::v1::{self, RuleTrigger, Ticket, TicketChanges, TicketStatus};
+use crate::{Service, Shared, bulk};
+
+/// How long a change can be undone. It includes the time for the change's response and the undo's
+/// request to travel, and ends before a survey's invitation leaves.
+pub(crate) const STATUS_UNDO_MS: u64 = UNDO_MS + 2_000;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::UndoStatusChangeRequest where cell = service.common_cell(request.ticket_ids.iter())
+        => undo_all(service, request, call).await,
+});
+
+/// The state to which the actor can return from an edit.
+pub(crate) struct UndoPoint {
+    ticket: Ticket,
+    undo: StatusUndo,
+}
+
+impl Edit<'_> {
+    /// Lets the actor undo the rest of this edit if it changes the status. Only a user can.
+    pub(crate) fn allow_undo(&mut self) {
+        if self.policy.user(&self.actor.user).is_none() || self.ticket.spam {
+            return;
+        }
+        let undo = StatusUndo {
+            user: self.actor.user.clone(),
+            until_wall_ms: self.policy.now_ms + STATUS_UNDO_MS,
+            last_sequence: self.record.last_sequence,
+            reply_sequence: self.exchange.reply_sequence,
+            unseen_wall_ms: self.exchange.unseen_wall_ms,
+            waiting_since_wall_ms: self.ticket.waiting_since_wall_ms,
+            resolved_wall_ms: self.ticket.resolved_wall_ms,
+            with_supervisor: self.ticket.with_supervisor,
+            awaits_call: self.routing.awaits_call,
+            periods: Some(RuleState { runs: Vec::new(), ..self.rule_state.clone() }),
+            ..StatusUndo::default()
+        };
+        self.undo_point = Some(UndoPoint { ticket: self.ticket.clone(), undo });
+    }
+
+    /// Adds a job that follows from the new status. It waits for as long as that can be undone.
+    pub(crate) fn put_unless_undone(&mut self, mut job: Job) {
+        if let Some(point) = &mut self.undo_point {
+            job.due_wall_ms = point.undo.until_wall_ms;
+            point.undo.held_job_ids.push(job.id.clone());
+        }
+        self.writes.put(&job);
+    }
+
+    /// Stores what takes this edit back, or else forgets an earlier change that it makes final.
+    pub(crate) fn conclude_undo(&mut self, before: Option<&Ticket>) {
+        let state = |ticket: &Ticket| (ticket.status, ticket.snoozed_until_wall_ms, ticket.spam);
+        let point = self.undo_point.take();
+        let point = point.filter(|point| state(&point.ticket) != state(&self.ticket));
+        let Some(UndoPoint { ticket: earlier, mut undo }) = point else {
+            let is_overtaken = before.map(state) != Some(state(&self.ticket))
+                || self.has_responded
+                || self.triggers.contains(&RuleTrigger::CustomerWrote);
+            let now_ms = self.policy.now_ms;
+            self.record.status_undo.take_if(|undo| is_overtaken || undo.until_wall_ms < now_ms);
+            return;
+        };
+        let caused = self.outgoing.iter_mut().filter(|sent| sent.sequence > undo.last_sequence);
+        for message in caused {
+            if message.purpose != Purpose::Reply {
+                message.not_before_ms = undo.until_wall_ms;
+            }
+            if message.not_before_ms != 0 {
+                undo.held_sequences.push(message.sequence);
+            }
+        }
+        let mut inverse = TicketChanges::restoring(&earlier, &self.ticket);
+        // The author of a reply keeps the ticket, because they usually write another.
+        inverse.assignee.take_if(|_| self.has_responded && self.ticket.assignee == undo.user);
+        undo.inverse = Some(inverse);
+        undo.revision = self.ticket.revision;
+        self.record.status_undo = Some(undo);
+    }
+
+    /// Restores the values from before a change. A reply that was sent with it keeps its effects.
+    fn restore(&mut self, undo: StatusUndo) {
+        let mut changes = undo.inverse.unwrap_or_default();
+        if self.ticket.revision != undo.revision {
+            changes = changes.only_status();
+        }
+        let has_replied = self.exchange.reply_sequence != undo.reply_sequence;
+        if self.exchange.reply_sequence != 0 && changes.status() == TicketStatus::New {
+            changes.set_status(TicketStatus::Open);
+        }
+        self.is_undoing = true;
+        self.retracted_wall_ms = Some(self.ticket.resolved_wall_ms).filter(|at_ms| *at_ms != 0);
+        self.apply(&changes);
+        self.ticket.resolved_wall_ms = undo.resolved_wall_ms;
+        self.ticket.with_supervisor |= undo.with_supervisor;
+        self.routing.awaits_call |= undo.awaits_call;
+        if !has_replied {
+            self.exchange.unseen_wall_ms = self.exchange.unseen_wall_ms.max(undo.unseen_wall_ms);
+            self.resume_wait_since(undo.waiting_since_wall_ms);
+            let runs = std::mem::take(&mut self.rule_state.runs);
+            self.rule_state = RuleState { runs, ..undo.periods.unwrap_or_default() };
+        }
+        self.note_periods();
+    }
+}
+
+impl Service {
+    async fn decide_undo(
+        &self,
+        id: &str,
+        caller: &Principal,
+    ) -> Result<(Transaction, v1::UpdateTicketResponse), Refusal> {
+        let (cell, mut found) = self.visible(id, caller).await?;
+        let ticket = found.value.ticket();
+        // The end of a chat resolves its ticket only when it is copied.
+        if !ticket.conversation_id.is_empty() {
+            self.sync_open(id, &ticket.conversation_id).await?;
+            found = self.read(id).await?.1;
+        }
+        let policy = self.policy()?;
+        let undo = found.value.status_undo.clone();
+        let undo = undo.filter(|undo| undo.user == user_of(caller));
+        let undo = undo.filter(|undo| policy.now_ms <= undo.until_wall_ms);
+        let undo = undo.ok_or_else(|| not_allowed("the change is too old, or was overtaken"))?;
+        let mut writes = Transaction::default();
+        let mut withdrawn = Vec::new();
+        for sequence in &undo.held_sequences {
+            self.context.links.channels.get()?.cancel(&mut writes, cell, id, *sequence).await?;
+            if let Some(read) = self.entry(cell, id, *sequence).await? {
+                let rollback = self.rollback(cell, &found.value, &read.value).await?;
+                withdrawn.push((read, rollback));
+            }
+        }
+        for job_id in &undo.held_job_ids {
+            writes.delete::<Job>(job_id);
+        }
+        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        edit.writes.append(writes);
+        for (read, rollback) in withdrawn {
+            edit.withdraw(&read, rollback);
+        }
+        edit.restore(undo);
+        let (mut writes, ticket) = self.finish(edit)?;
+        writes.use_reserve();
+        Ok((writes, v1::UpdateTicketResponse { ticket: Some(ticket) }))
+    }
+
+    async fn undo_one(
+        &self,
+        id: &str,
+        request_id: &str,
+        call: &ForwardCall,
+    ) -> Result<Option<Ticket>, Refusal> {
+        let caller = principal(call)?;
+        let (cell, id) = self.locate(id)?;
+        // Each ticket has its own receipt, so a retry repeats only what is missing.
+        let request_id = model::hash(&[request_id, &id]);
+        let rule = || Box::pin(self.decide_undo(&id, caller));
+        Ok(self.context.store.write(call, cell, &request_id, rule).await?.ticket)
+    }
+}
+
+async fn undo_all(
+    service: &Service,
+    request: &v1::UndoStatusChangeRequest,
+    call: &ForwardCall,
+) -> Result<v1::UndoStatusChangeResponse, Refusal> {
+    validate::request_id(&request.request_id)?;
+    let mut ids = BTreeSet::new();
+    let mut steps = Vec::new();
+    for id in &request.ticket_ids {
+        require(ids.insert(model::parse_id(id)?), "ticket_ids", "has a ticket twice")?;
+        steps.push(service.undo_one(id, &request.request_id, call));
+    }
+    let (done, failures) = bulk::partition(&request.ticket_ids, bulk::run(steps).await);
+    Ok(v1::UndoStatusChangeResponse { tickets: done.into_iter().flatten().collect(), failures })
+}
