@@ -157,13 +157,9 @@ test("outside opening hours, the bot takes a ticket, and a supervisor can queue 
   await expect(transcript(widget)).toContainText("Worum geht es?");
   await send(widget, "Mein Koffer fehlt.");
   await expect(transcript(widget)).toContainText(/das Ticket \S+ angelegt/);
-  const filter = { conditions: { accounts: [team.account] } };
-  const { tickets, missingCells } = await cluster.api("TicketService/ListTickets", { filter });
-  expect({ tickets, missingCells }).toMatchObject({
-    tickets: [{ source: "TICKET_SOURCE_BOT", resolvedWallMs: "0" }],
-    missingCells: [],
-  });
-  const { entries } = await cluster.api("TicketService/GetTicket", { ticketId: tickets[0].ticketId });
+  const [ticketId] = (await transcript(widget).innerText()).match(/T\d+-\d+/);
+  const { ticket, entries } = await cluster.api("TicketService/GetTicket", { ticketId });
+  expect(ticket).toMatchObject({ account: team.account, source: "TICKET_SOURCE_BOT", resolvedWallMs: "0" });
   expect(entries.map(({ text }) => text)).toContain("Mein Koffer fehlt.");
 
   const { conversationId } = await team.openConversation();

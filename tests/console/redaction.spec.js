@@ -78,6 +78,7 @@ test("a card number and a file leave a mail, its original, the list and a collea
     field.setSelectionRange(start, start + card.length);
   }, CARD);
   await expect(secret).toHaveValue(CARD);
+  await expect(dialog).not.toContainText("does not contain");
   await dialog.getByLabel("passport.txt").check();
   await expectAccessible(page, "redact-mail");
   await page.setViewportSize(PHONE);

@@ -240,6 +240,7 @@ test("links that no one else can open are flagged, and the address is one click 
   const supervisor = await newPerson();
   await signIn(supervisor, cluster.url, team.supervisor, "/incidents");
   await expect(warning(supervisor)).toContainText("Ask an admin");
+  await supervisor.close();
   await page.route("https://typo.example.com/**", (route) => route.abort());
   await setAddress(form, "typo.example.com");
   await expect(warning(form)).toContainText("does not answer");

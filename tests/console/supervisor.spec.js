@@ -140,13 +140,14 @@ test("what a supervisor types in the Live view stays internal, whatever becomes 
   // No other field takes the text while the whisper's is on its way.
   await startAgent(cluster.url, team.agent, ended);
   await expect.poll(ticketOf).toMatchObject({ assignee: team.agent });
-  const answer = Promise.withResolvers();
-  await page.route("**/*SupervisorService/GetTranscript*", (route) => answer.promise.then(() => route.continue()));
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await page.route("**/*SupervisorService/GetTranscript*", (route) => released.then(() => route.continue()));
   await page.reload();
   await expect(transcript(page)).toContainText("Where is my bag?");
   await expect(thread(page).getByRole("textbox")).toHaveCount(0);
   await page.keyboard.type("Secret");
-  answer.resolve();
+  release();
   const whisper = page.getByRole("textbox", { name: "Whisper" });
   await expect(whisper).toHaveValue("Secret");
 

@@ -128,6 +128,7 @@ test("the end of a long mail, a reply that crossed it, and the list do not count
   const desk = await openMailThread(page, cluster, LONG);
   await button(page, "Note").click();
   await page.keyboard.type("I am on it.");
+  const seenSequence = (await desk.ticket()).lastSequence;
   await scrollUp(page);
   await desk.answer("Ann", `${STOP}\n${LONG}`);
   await expect(notice(page)).toBeVisible();
@@ -142,7 +143,7 @@ test("the end of a long mail, a reply that crossed it, and the list do not count
     await button(question(page), "Cancel").click();
   }
 
-  const crossing = { requestId: newId(), ticketId: desk.ticketId, text: "It ships today.", seenSequence: 1 };
+  const crossing = { requestId: newId(), ticketId: desk.ticketId, text: "It ships today.", seenSequence };
   await desk.callAs(desk.agent, "TicketService/ReplyToTicket", crossing);
   await page.reload();
   await expect(mailFrom(page, "Ann").last().getByRole("button", { expanded: true })).toBeInViewport();

@@ -10,9 +10,11 @@ const TITLES: [&str; 14] = [
 ];
 /// The words after a comma that are no given name.
 const SUFFIXES: [&str; 9] = ["cpa", "esq", "ii", "iii", "jr", "mba", "md", "phd", "sr"];
-/// The words by which a name is that of an organization.
-const ORGANIZATIONS: [&str; 9] =
-    ["corp", "gmbh", "inc", "info", "llc", "ltd", "service", "support", "team"];
+/// The words by which a name is that of an organization, or of several people.
+const ORGANIZATIONS: [&str; 13] = [
+    "and", "corp", "familie", "family", "gmbh", "inc", "info", "llc", "ltd", "service", "support",
+    "team", "und",
+];
 
 fn is_among(word: &str, words: &[&str]) -> bool {
     words.contains(&word.replace('.', "").to_lowercase().as_str())

@@ -59,6 +59,8 @@ const CALL_INTERVAL: Duration = Duration::from_millis(50);
 const SHARED_IDS: &[&str] = &[
     "article_id",
     "device_id",
+    // A file of a canned reply.
+    "file_id",
     "image_id",
     "import_id",
     "incident_id",
@@ -431,7 +433,7 @@ fn plausible(field: &FieldDescriptor, case: &Case) -> Option<Value> {
         (Kind::String, "text" | "note" | "reason" | "subject" | "name" | "title" | "body") => {
             text("mine")
         }
-        (Kind::String, "add" | "stream_id") => text("mine"),
+        (Kind::String, "add" | "stream_id" | "version_id") => text("mine"),
         (Kind::Enum(_), "kind") => Some(Value::EnumNumber(1)),
         (Kind::Enum(of), "action") if of.name() == "CallAction" => Some(Value::EnumNumber(1)),
         (Kind::Uint32, "score" | "number" | "sequence" | "days") => Some(Value::U32(1)),

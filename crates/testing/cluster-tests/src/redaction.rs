@@ -6,7 +6,9 @@ use std::path::Path;
 use audit::v1::ListAuditEntriesRequest;
 use bytes::Bytes;
 use channel_simulator::v1::SendSimulatedMessageRequest;
-use channels::v1::{ChannelSettings, SetChannelRequest};
+use channels::v1::{
+    ChannelSettings, GetSuspendedMessageRequest, ListSuspendedMessagesRequest, SetChannelRequest,
+};
 use client::Client;
 use client::api::{
     ErrorReason, OpenRequest, SendRequest, SupervisorServiceGetTranscriptRequest, WhisperRequest,
@@ -187,14 +189,26 @@ async fn question_to_a_bot_leaves_its_session_and_the_failed_searches() {
     assert_on_each_disk(&env, &Canaries::new()).await;
 }
 
-/// Delivers a mail, and returns the ID of the ticket with its subject.
-async fn receive(admin: &Client, subject: &str, rest: &str) -> String {
+async fn deliver(admin: &Client, subject: &str, rest: &str) {
     let address = "ann@example.com".to_owned();
     let raw = format!("From: {address}\nTo: help@example.com\nSubject: {subject}\n{rest}");
     let raw = raw.replace('\n', "\r\n");
     let account = MAILBOX.to_owned();
     let send = SendSimulatedMessageRequest { account, address, raw, ..Default::default() };
     admin.call(send).await.unwrap();
+}
+
+/// Delivers a mail as spam, and returns the ID of the suspended message.
+async fn suspend(admin: &Client, subject: &str, rest: &str) -> String {
+    deliver(admin, subject, &format!("X-Spam-Flag: YES\n{rest}")).await;
+    let list = ListSuspendedMessagesRequest::default;
+    let listed = async || admin.call(list()).await.unwrap().messages.pop();
+    until("the mail is suspended", listed).await.id
+}
+
+/// Delivers a mail, and returns the ID of the ticket with its subject.
+async fn receive(admin: &Client, subject: &str, rest: &str) -> String {
+    deliver(admin, subject, rest).await;
     let listed = async || {
         let tickets = admin.call(ListTicketsRequest::default()).await.unwrap().tickets;
         tickets.into_iter().find(|ticket| ticket.subject == subject)
@@ -208,7 +222,7 @@ async fn search(admin: &Client, word: &str) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn mail_loses_a_secret_in_its_original_in_a_waiting_reply_and_in_a_merged_ticket() {
+async fn mail_loses_a_secret_in_its_original_in_waiting_mails_and_in_a_merged_ticket() {
     let (env, _, cluster, _) = start(944).await;
     let addresses = cluster.api_addresses();
     let admin = client_of(&env, &addresses);
@@ -223,6 +237,7 @@ async fn mail_loses_a_secret_in_its_original_in_a_waiting_reply_and_in_a_merged_
          --b\nContent-Type: text/html\n\n<p>zqx<b>body</b> and zqxbody, zqxkept</p>\n--b--\n"
     );
     let first = receive(&admin, "Card zqxbody", &parts).await;
+    let spam = suspend(&admin, "Again zqxbody", &parts.replace("<1@", "<3@")).await;
     let other = receive(&admin, "Other", "Message-ID: <2@example.com>\n\nHello\n").await;
     until("the mail is indexed", async || (search(&admin, "body").await == 1).then_some(())).await;
     let (_, mail) = entry_with(&admin, &first, "has_html: true").await;
@@ -257,6 +272,9 @@ async fn mail_loses_a_secret_in_its_original_in_a_waiting_reply_and_in_a_merged_
         original.contains("Subject: Card ███") && !original.contains(ENCODED_BODY),
         "{original}"
     );
+    let spam = admin.call(GetSuspendedMessageRequest { id: spam }).await.unwrap();
+    assert_eq!(spam.message.unwrap().subject, "Again ███");
+    assert!(!String::from_utf8_lossy(&spam.raw).contains(ENCODED_BODY));
     // The simulated provider stores the reply in the cluster, so the search below covers what left.
     let is_sent = async || format!("{:?}", read(&admin, &first).await).contains("state: Sent");
     until("the reply is sent", async || is_sent().await.then_some(())).await;

@@ -172,10 +172,10 @@ SpamBlock = Literal["SPAM_BLOCK_UNSPECIFIED", "SPAM_BLOCK_SENDER", "SPAM_BLOCK_N
 InboxTopic = Literal["INBOX_TOPIC_UNSPECIFIED", "INBOX_TOPIC_NOTIFICATIONS",
     "INBOX_TOPIC_CONSULTATIONS", "INBOX_TOPIC_TEAM", "INBOX_TOPIC_INCIDENTS",
     "INBOX_TOPIC_SUSPENDED", "INBOX_TOPIC_CHANNELS", "INBOX_TOPIC_SETTINGS",
-    "INBOX_TOPIC_SHIFT_REQUESTS"]
+    "INBOX_TOPIC_SHIFT_REQUESTS", "INBOX_TOPIC_VISITOR"]
 NotificationTopic = Literal["NOTIFICATION_TOPIC_UNSPECIFIED", "NOTIFICATION_TOPIC_ASSIGNMENTS",
     "NOTIFICATION_TOPIC_MENTIONS", "NOTIFICATION_TOPIC_SLA", "NOTIFICATION_TOPIC_RULES",
-    "NOTIFICATION_TOPIC_REPLIES", "NOTIFICATION_TOPIC_OTHER"]
+    "NOTIFICATION_TOPIC_REPLIES", "NOTIFICATION_TOPIC_OTHER", "NOTIFICATION_TOPIC_FOLLOWING"]
 ConditionField = Literal["CONDITION_FIELD_UNSPECIFIED", "CONDITION_FIELD_TEXT",
     "CONDITION_FIELD_SUBJECT", "CONDITION_FIELD_SENDER", "CONDITION_FIELD_CHANNEL",
     "CONDITION_FIELD_ACCOUNT", "CONDITION_FIELD_QUEUE", "CONDITION_FIELD_STATUS",
@@ -217,7 +217,7 @@ EntryKind = Literal["ENTRY_KIND_UNSPECIFIED", "ENTRY_KIND_COMMENT", "ENTRY_KIND_
     "ENTRY_KIND_ESCALATED", "ENTRY_KIND_COMPENSATION", "ENTRY_KIND_FOLLOW_UP",
     "ENTRY_KIND_SUBTASK_RESOLVED", "ENTRY_KIND_PROBLEM_REPORTED", "ENTRY_KIND_MERGED",
     "ENTRY_KIND_SPLIT", "ENTRY_KIND_CHANNEL_CHANGED", "ENTRY_KIND_RULE_RAN",
-    "ENTRY_KIND_MACRO_APPLIED"]
+    "ENTRY_KIND_MACRO_APPLIED", "ENTRY_KIND_REDACTED", "ENTRY_KIND_NOTE_CHANGED"]
 ActorKind = Literal["ACTOR_KIND_UNSPECIFIED", "ACTOR_KIND_STAFF", "ACTOR_KIND_CUSTOMER",
     "ACTOR_KIND_RULE", "ACTOR_KIND_SYSTEM", "ACTOR_KIND_BOT"]
 SenderWarning = Literal["SENDER_WARNING_UNSPECIFIED", "SENDER_WARNING_FAILED_CHECKS",
@@ -239,7 +239,10 @@ NotificationKind = Literal["NOTIFICATION_KIND_UNSPECIFIED", "NOTIFICATION_KIND_M
     "NOTIFICATION_KIND_FOLLOW_UP_DUE", "NOTIFICATION_KIND_SUBTASK_RESOLVED",
     "NOTIFICATION_KIND_PROBLEM_REPORTED", "NOTIFICATION_KIND_RULE", "NOTIFICATION_KIND_UNDELIVERED",
     "NOTIFICATION_KIND_REASSIGNED", "NOTIFICATION_KIND_MERGED", "NOTIFICATION_KIND_STATUS_CHANGED",
-    "NOTIFICATION_KIND_MOVED", "NOTIFICATION_KIND_MARKED_AS_SPAM", "NOTIFICATION_KIND_ANSWERED"]
+    "NOTIFICATION_KIND_MOVED", "NOTIFICATION_KIND_MARKED_AS_SPAM", "NOTIFICATION_KIND_ANSWERED",
+    "NOTIFICATION_KIND_FOLLOWED_MESSAGE", "NOTIFICATION_KIND_FOLLOWED_REPLY",
+    "NOTIFICATION_KIND_FOLLOWED_NOTE", "NOTIFICATION_KIND_FOLLOWED_STATUS",
+    "NOTIFICATION_KIND_FOLLOWED_MERGE"]
 CallDirection = Literal["CALL_DIRECTION_UNSPECIFIED", "CALL_DIRECTION_INBOUND",
     "CALL_DIRECTION_OUTBOUND", "CALL_DIRECTION_WEB"]
 CallState = Literal["CALL_STATE_UNSPECIFIED", "CALL_STATE_MENU", "CALL_STATE_WAITING",
@@ -507,6 +510,8 @@ class AgentSummary(Model):
     pool: str = ""
     reassigned_by: str = ""
     reassign_reason: str = ""
+    chats: int = 0
+    chats_max: int = 0
 
 class LogInRequest(Model):
     agent: str = ""
@@ -1272,6 +1277,7 @@ class ConversationSummary(Model):
     routed_sequence: int = 0
     unanswered_since_wall_ms: int = 0
     priority: Priority = "PRIORITY_UNSPECIFIED"
+    redactions: int = 0
 
 class Indicator(Model):
     author: Author = UNSET
@@ -1441,6 +1447,7 @@ class CustomerConversationSummary(Model):
     rating_comment: str = ""
     callback_offered: bool = False
     asynchronous: bool = False
+    redactions: int = 0
 
 class CustomerIndicator(Model):
     author: CustomerAuthor = UNSET
@@ -2467,11 +2474,13 @@ class GetCompanyRequest(Model): ...
 class GetCompanyResponse(Model):
     name: str = ""
     revision: int = 0
+    setup_finished: bool = False
 
 class SetCompanyRequest(Model):
     request_id: str = ""
     name: str = ""
     revision: int = 0
+    setup_finished: bool = False
 
 class SetCompanyResponse(Model): ...
 
@@ -3402,6 +3411,7 @@ class GetConsoleInfoResponse(Model):
     company_name: str = ""
     pages_version: str = ""
     public_url: str = ""
+    needs_setup: bool = False
 
 class GetEmbedCodeRequest(Model):
     account: str = ""
@@ -3682,6 +3692,12 @@ class CannedReply(Model):
     shortcut: str = ""
     text: str = ""
     shared: bool = False
+    html: str = ""
+    files: Sequence[CannedFile] = ()
+
+class CannedFile(Model):
+    id: str = ""
+    name: str = ""
 
 class Colleague(Model):
     user: str = ""
@@ -3745,6 +3761,21 @@ class DeleteCannedReplyRequest(Model):
     shared: bool = False
 
 class DeleteCannedReplyResponse(Model): ...
+
+class CreateCannedReplyUploadRequest(Model):
+    name: str = ""
+    size_bytes: int = 0
+
+class CreateCannedReplyUploadResponse(Model):
+    path: str = ""
+
+class GetCannedReplyDownloadRequest(Model):
+    shortcut: str = ""
+    shared: bool = False
+    file_id: str = ""
+
+class GetCannedReplyDownloadResponse(Model):
+    path: str = ""
 
 class GetAnnotationsRequest(Model):
     conversation_id: str = ""
@@ -4930,7 +4961,6 @@ class DeleteSampleHistoryRequest(Model):
 class DeleteSampleHistoryResponse(Model): ...
 
 class RetentionSettings(Model):
-    transcript_days: int = 0
     ticket_days: int = 0
     profile_days: int = 0
     file_days: int = 0
@@ -5044,6 +5074,7 @@ class Survey(Model):
     customer_name: str = ""
     language: str = ""
     follow_up_ticket_id: str = ""
+    sample: bool = False
 
 class SurveyFilter(Model):
     from_wall_ms: int = 0
@@ -5230,6 +5261,28 @@ class RemoveBlockRequest(Model):
     restore: bool = False
 
 class RemoveBlockResponse(Model): ...
+
+class Draft(Model):
+    ticket_id: str = ""
+    note: bool = False
+    version_id: str = ""
+    content: str = ""
+    saved_wall_ms: int = 0
+
+class SaveDraftRequest(Model):
+    request_id: str = ""
+    draft: Draft = UNSET
+    account: str = ""
+    recipients: Sequence[str] = ()
+
+class SaveDraftResponse(Model):
+    saved_wall_ms: int = 0
+
+class ListDraftsRequest(Model): ...
+
+class ListDraftsResponse(Model):
+    drafts: Sequence[Draft] = ()
+    complete: bool = False
 
 class WatchInboxRequest(Model): ...
 
@@ -5503,6 +5556,8 @@ class Ticket(Model):
     customer_tags: Sequence[str] = ()
     waiting_since_wall_ms: int = 0
     released: bool = False
+    followers: Sequence[str] = ()
+    redactions: int = 0
 
 class SlaTarget(Model):
     state: SlaState = "SLA_STATE_UNSPECIFIED"
@@ -5596,6 +5651,9 @@ class TicketEntry(Model):
     copied_from: str = ""
     live: bool = False
     outcomes: Sequence[RuleOutcome] = ()
+    redactions: int = 0
+    edited_wall_ms: int = 0
+    deleted: bool = False
 
 class NewComment(Model):
     text: str = ""
@@ -5646,6 +5704,8 @@ class TicketFilter(Model):
     oldest_first: bool = False
     without_bot: bool = False
     spam: bool = False
+    live: bool = False
+    followed: bool = False
 
 class CreateTicketRequest(Model):
     request_id: str = ""
@@ -5677,6 +5737,7 @@ class GetTicketResponse(Model):
     has_earlier_entries: bool = False
     subtasks: Sequence[Ticket] = ()
     recipients: ProposedRecipients = UNSET
+    drafts: Sequence[Draft] = ()
 
 class ProposedRecipients(Model):
     to: Sequence[str] = ()
@@ -5694,6 +5755,37 @@ class ListTicketsResponse(Model):
     next_page_token: str = ""
     missing_cells: Sequence[str] = ()
 
+class SearchTicketsRequest(Model):
+    query: str = ""
+    conditions: TicketConditions = UNSET
+    assignee: str | None = None
+    customers: Sequence[TicketCustomer] = ()
+    from_wall_ms: int = 0
+    before_wall_ms: int = 0
+    page_size: int = 0
+    page_token: str = ""
+
+class TicketCustomer(Model):
+    account: str = ""
+    customer: str = ""
+
+class SearchTicketsResponse(Model):
+    matches: Sequence[TicketMatch] = ()
+    next_page_token: str = ""
+    missing_cells: Sequence[str] = ()
+    count: int = 0
+
+class TicketMatch(Model):
+    ticket: Ticket = UNSET
+    subject: Sequence[TextSpan] = ()
+    customer_name: Sequence[TextSpan] = ()
+    excerpt: Sequence[TextSpan] = ()
+    from_note: bool = False
+
+class TextSpan(Model):
+    text: str = ""
+    matches: bool = False
+
 class UpdateTicketRequest(Model):
     request_id: str = ""
     ticket_id: str = ""
@@ -5702,6 +5794,7 @@ class UpdateTicketRequest(Model):
     comment: NewComment = UNSET
     seen_conversation_sequence: int = 0
     seen_sequence: int = 0
+    from_draft: bool = False
 
 class UpdateTicketResponse(Model):
     ticket: Ticket = UNSET
@@ -5713,6 +5806,7 @@ class NewMail(Model):
     subject: str = ""
     html: str = ""
     forward_sequence: int = 0
+    answered_sequence: int = 0
 
 class ReplyToTicketRequest(Model):
     request_id: str = ""
@@ -5724,6 +5818,7 @@ class ReplyToTicketRequest(Model):
     snoozed_until_wall_ms: int = 0
     seen_sequence: int = 0
     seen_conversation_sequence: int = 0
+    from_draft: bool = False
 
 class ReplyToTicketResponse(Model):
     ticket: Ticket = UNSET
@@ -5735,10 +5830,19 @@ class SendNewMailRequest(Model):
     mail: NewMail = UNSET
     text: str = ""
     attachment_ids: Sequence[str] = ()
+    from_draft: bool = False
 
 class SendNewMailResponse(Model):
     ticket: Ticket = UNSET
     entry: TicketEntry = UNSET
+
+class UndoStatusChangeRequest(Model):
+    request_id: str = ""
+    ticket_ids: Sequence[str] = ()
+
+class UndoStatusChangeResponse(Model):
+    tickets: Sequence[Ticket] = ()
+    failures: Sequence[BulkFailure] = ()
 
 class CancelReplyRequest(Model):
     request_id: str = ""
@@ -5748,11 +5852,44 @@ class CancelReplyRequest(Model):
 class CancelReplyResponse(Model):
     ticket: Ticket = UNSET
 
+class RedactEntryRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    sequence: int = 0
+    texts: Sequence[str] = ()
+    attachment_ids: Sequence[str] = ()
+
+class RedactEntryResponse(Model):
+    complete: bool = False
+
+class EditNoteRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    sequence: int = 0
+    text: str = ""
+
+class EditNoteResponse(Model): ...
+
+class DeleteNoteRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    sequence: int = 0
+
+class DeleteNoteResponse(Model): ...
+
 class PickTicketRequest(Model):
     request_id: str = ""
     ticket_id: str = ""
 
 class PickTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class SetTicketFollowingRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    following: bool = False
+
+class SetTicketFollowingResponse(Model):
     ticket: Ticket = UNSET
 
 class MergeTicketsRequest(Model):
@@ -5792,10 +5929,27 @@ class GetTicketMailResponse(Model):
     image_urls: Mapping[str, str] = EMPTY
     original_url: str = ""
 
-class GetSignatureRequest(Model): ...
+class GetSignatureRequest(Model):
+    logo_account: str = ""
 
 class GetSignatureResponse(Model):
     text: str = ""
+    mailboxes: Sequence[MailboxSignature] = ()
+    logo: bytes = b""
+
+class MailboxSignature(Model):
+    account: str = ""
+    html: str = ""
+    filled_html: str = ""
+    logo_id: str = ""
+
+class SetMailboxSignatureRequest(Model):
+    request_id: str = ""
+    account: str = ""
+    html: str = ""
+    logo: bytes = b""
+
+class SetMailboxSignatureResponse(Model): ...
 
 class SetSignatureRequest(Model):
     request_id: str = ""
@@ -5898,6 +6052,8 @@ class GetTicketDownloadRequest(Model):
     ticket_id: str = ""
     sequence: int = 0
     attachment_id: str = ""
+    account: str = ""
+    customer: str = ""
 
 class GetTicketDownloadResponse(Model):
     url: str = ""
@@ -5916,6 +6072,22 @@ class ListTicketViewsRequest(Model): ...
 
 class ListTicketViewsResponse(Model):
     views: Sequence[TicketView] = ()
+    missing_cells: Sequence[str] = ()
+
+class GetTicketBacklogRequest(Model):
+    site: str = ""
+    queue: str = ""
+
+class TicketBacklog(Model):
+    unresolved: int = 0
+    open: int = 0
+    unassigned: int = 0
+    overdue: int = 0
+    waiting_since_wall_ms: int = 0
+    longest_waiting_ticket_id: str = ""
+
+class GetTicketBacklogResponse(Model):
+    backlog: TicketBacklog = UNSET
     missing_cells: Sequence[str] = ()
 
 class SaveTicketViewRequest(Model):

@@ -51,7 +51,7 @@ export function AddressWarning({ isSent }) {
   const isExpected = reach === "computer" && connection.info.value?.dev && !isSent;
   if (!url || isExpected || (reach === "internet" && !silence.data)) return null;
   const isAdmin = hasRole("ROLE_ADMIN");
-  return html`<div class="banner warn with-remedy full">${icon("triangle-alert")}
+  return html`<div class="banner warn with-remedy">${icon("triangle-alert")}
     <p class="grow wrap">${t(`unreachable-${reach}`, { url })}${!isAdmin && ` ${t("askForAddress")}`}</p>
     ${isAdmin && html`<button type="button" class="btn small" onClick=${changePublicAddress}>${t("setPublicAddress")}</button>`}
   </div>`;

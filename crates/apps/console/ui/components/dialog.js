@@ -14,8 +14,8 @@ import { ErrorBanner } from "./states.js";
  * @param {{
  *   title: Children, description?: string, submitLabel?: string, danger?: boolean, wide?: boolean, disabled?: boolean,
  *   onSubmit?: (values: Record<string, string>) => Promise<unknown>, onClose: () => void,
- *   fields?: import("./states.js").Labeled[], children?: Children,
- * }} props `values` has the form's fields by name.
+ *   fields?: import("./states.js").Labeled[], errorKey?: string, children?: Children,
+ * }} props `values` has the form's fields by name. An error disappears when `errorKey` changes.
  */
 export function Dialog({
   title,
@@ -27,11 +27,14 @@ export function Dialog({
   onSubmit,
   onClose,
   fields,
+  errorKey,
   children,
 }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [id, action] = [useId(), useAction()];
   const [text, setText] = useState(/** @type {"none" | "written" | "warned"} */ ("none"));
+  const submittedKey = useRef(errorKey);
+  const error = submittedKey.current === errorKey ? action.error : undefined;
   useLayoutEffect(() => {
     const opener = document.activeElement;
     dialog.current?.showModal();
@@ -42,6 +45,7 @@ export function Dialog({
   async function submit(event) {
     event.preventDefault();
     const values = formValues(event);
+    submittedKey.current = errorKey;
     if (onSubmit && !disabled && (await action.run(() => onSubmit(values)))) onClose();
   }
   /** Escape also closes suggestions and input methods, so one press too many must not discard a text. @param {Event} event */
@@ -58,7 +62,7 @@ export function Dialog({
   return html`<dialog ref=${dialog} class="dialog ${wide ? "wide" : ""}" aria-labelledby=${id} onCancel=${guardText} onClose=${onClose}>
     <form onInput=${noteText} onSubmit=${submit}>
       <div class="head"><h2 id=${id}>${title}</h2>${description && html`<p class="soft">${description}</p>`}</div>
-      <div class="body">${children}<${ErrorBanner} error=${action.error} fields=${fields} /></div>
+      <div class="body">${children}<${ErrorBanner} error=${error} fields=${fields} /></div>
       <div class="foot">
         ${text === "warned" && html`<p class="grow sm toned warn" role="alert">${t("escapeAgain")}</p>`}
         <button type="button" class="btn" onClick=${onClose}>${t(onSubmit ? "cancel" : "close")}</button>

@@ -2,7 +2,7 @@
 //
 // Invariant: whatever is neither an address nor the name of one is returned as invalid, and fails `isAddress`.
 
-import { isNameSuffix } from "./first-name.js";
+import { isNameSuffix, isTitle } from "./first-name.js";
 
 /** @typedef {{email: string, displayName: string}} Person */
 /** @typedef {{people: Person[], invalid: string[]}} Parsed */
@@ -91,14 +91,15 @@ function parseEntry(entry) {
 function isOneName(before, after) {
   const family = before.replace(LABEL, "").trim();
   const given =
-    /^([^"<@\t]+)(?:<|\t)/
+    /^([^"<@\t]+)[<(\t]/
       .exec(after.trim())?.[1]
-      ?.replace(/\(.*\)|\[.*\]/, "")
+      ?.replace(/\(.*\)|\[.*\]| [|/–-] .*/g, "")
       .trim() ?? "";
   const [first = "", ...rest] = given.split(", ");
   // Two full names are two people.
   const areTwo = /^\p{Lu}\S+ \p{Lu}/u.test(family) && /^\S+ \p{Lu}\p{L}/u.test(first);
-  const isShort = rest.every(isNameSuffix) && (NAME.test(first) || isNameSuffix(first));
+  const isShort =
+    rest.every((word) => isNameSuffix(word) || isTitle(word)) && (NAME.test(first) || isNameSuffix(first));
   return NAME.test(family) && isShort && !areTwo;
 }
 

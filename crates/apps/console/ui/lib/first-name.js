@@ -4,7 +4,7 @@
 
 const TITLE = /^(?:dr|frau|herr|ing|med|miss|mme|mr|mrs|ms|mx|prof|rev|sir)$/i;
 const SUFFIX = /^(?:cpa|esq|ii|iii|jr|mba|md|phd|sr)$/i;
-const ORGANIZATION = /^(?:corp|gmbh|inc|info|llc|ltd|service|support|team)$/i;
+const ORGANIZATION = /^(?:and|corp|familie|family|gmbh|inc|info|llc|ltd|service|support|team|und)$/i;
 /** The scripts in which the family name comes first and is part of a greeting. */
 const EAST_ASIAN = /^[\u3040-\u9fff\uac00-\ud7af\u{20000}-\u{3ffff}]/u;
 
@@ -15,6 +15,8 @@ const isCapitals = (word) => /\p{Lu}/u.test(word) && !/\p{Ll}/u.test(word);
 
 /** Returns true for what follows a name after a comma, such as `Jr.`. @param {string} word */
 export const isNameSuffix = (word) => isA(SUFFIX, word);
+/** Returns true for a word such as `Dr.`. @param {string} word */
+export const isTitle = (word) => isA(TITLE, word);
 
 /** Gives a word that is all in one case a capital at the start of each part. @param {string} word */
 function capitalized(word) {
@@ -39,7 +41,7 @@ export function firstName(displayName) {
   // `Bob Roe, Sales` and `García López, Ana` look alike, and no name is better than a wrong one.
   if (isReversed && first.split(/\s+/).filter((word) => /^\p{Lu}../u.test(word)).length > 1) return "";
   const words = given.split(/\s+/);
-  const [lead = "", next] = words.filter((word) => !isA(TITLE, word));
+  const [lead = "", next] = words.filter((word) => !isTitle(word));
   if (!lead) return "";
   if (!next && words.length > 1 && !isReversed) return given;
   if (lead.split(".").every((part) => [...part].length <= 1)) return /^\p{L}/u.test(name) ? name : "";

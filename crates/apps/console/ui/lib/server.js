@@ -94,7 +94,6 @@ export const LIMITS = {
   "regions.RegionProfile.holding_messages.items": 20,
   "regions.RegionProfile.holidays.items": 400,
   "regions.RegionTimes.answer_within_s.max": 3600,
-  "requests.ARCHIVE_PAGE_MAX": 256,
   "requests.SHORT_BYTES_MAX": 128,
   "retention.RetentionSettings.purge_hours.max": 720,
   "retention.RetentionSettings.ticket_days.max": 36500,

@@ -27,7 +27,11 @@ export function fetchSignedUrl(sign, signal) {
 
 /** Returns a comment's file. @param {string} ticketId @param {number} sequence @param {string} attachmentId @param {AbortSignal} [signal] */
 export function fetchTicketFile(ticketId, sequence, attachmentId, signal) {
-  const request = { ticketId, sequence, attachmentId };
+  return fetchOwnedFile({ ticketId, sequence, attachmentId }, signal);
+}
+
+/** Without a `sequence`, returns a file that was uploaded and not sent. @param {Partial<tickets.GetTicketDownloadRequest>} request @param {AbortSignal} [signal] */
+export function fetchOwnedFile(request, signal) {
   return fetchSignedUrl(
     async () => (await connection.call("TicketService/GetTicketDownload", request, { signal })).url,
     signal,

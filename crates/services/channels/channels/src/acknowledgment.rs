@@ -71,7 +71,9 @@ pub(crate) fn write(
         settings.language.as_str()
     };
     let greeting = match first_name(request.customer_name) {
-        Some(name) => locales::format(language, "server.channels.helloName", &[("name", name.as_str())]),
+        Some(name) => {
+            locales::format(language, "server.channels.helloName", &[("name", name.as_str())])
+        }
         None => locales::text(language, "server.channels.hello").to_owned(),
     };
     let sentence = hours.and_then(|hours| hours_sentence(hours, language, now_ms));

@@ -70,6 +70,7 @@ mod opt_outs;
 mod outbox;
 #[cfg(test)]
 mod outbox_test;
+mod redaction;
 mod relay;
 mod release;
 mod reports;
@@ -117,7 +118,7 @@ pub fn register(
     service_kit::use_links!(
         registry,
         context.links,
-        [customer_requests, customers, files, tickets, visitor_tokens]
+        [customer_requests, customers, files, kept_files, tickets, visitor_tokens]
     );
     let metrics = metrics::Metrics::new(&registry.metrics);
     let service = Arc::new(Service::new(context.clone(), factories, metrics));

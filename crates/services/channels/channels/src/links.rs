@@ -183,7 +183,7 @@ fn suspended_json(body: &SuspendedBody) -> Value {
     })
 }
 
-fn of_identity<E: Entity>(identity: &Address) -> Scan {
+pub(crate) fn of_identity<E: Entity>(identity: &Address) -> Scan {
     Scan::index_key(E::KIND, &identity_key(identity))
 }
 
@@ -253,27 +253,6 @@ impl Service {
     }
 }
 
-fn redact_queued(queued: &mut Queued, redaction: &Redaction) {
-    let Some(content) = &mut queued.content else {
-        return;
-    };
-    redaction.mask(&mut content.text);
-    let had_files = !content.files.is_empty();
-    content.files.retain(|file| !redaction.removed_files.contains_key(&file.id));
-    if had_files && content.files.is_empty() && content.text.is_empty() {
-        service_kit::redaction::MARK.clone_into(&mut content.text);
-    }
-    for file in &mut content.files {
-        redaction.mask(&mut file.name);
-    }
-    if let Some(mail) = &mut content.mail {
-        redaction.mask_excerpt(&mut mail.subject);
-        redaction.mask(&mut mail.quoted_text);
-        redaction.replace_file(&mut mail.html_file_id);
-        redaction.replace_file(&mut mail.quoted_html_file_id);
-    }
-}
-
 fn delete<E: Entity>(writes: &mut Transaction, id: &str) {
     writes.delete::<E>(id);
 }
@@ -315,16 +294,7 @@ impl PersonalData for Service {
         Ok(())
     }
 
-    /// A message that still waits in the outbox is sent without the secrets.
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        let scan = of_identity::<Queued>(&subject.identity);
-        for (cell, queued) in store.scan_cells::<Queued>(scan).await? {
-            if !queued.is_ticket || redaction.ticket_ids.contains(&queued.thread) {
-                let redact = |queued: &mut Queued| redact_queued(queued, redaction);
-                store.amend(cell, &queued.id(), redact).await?;
-            }
-        }
-        Ok(())
+        self.redact_waiting(&subject.identity, redaction).await
     }
 }

@@ -36,7 +36,11 @@ const RELEASES_IN_FLIGHT: usize = 4;
 
 impl Service {
     /// Returns a file's bytes, or `None` if there is no such file.
-    async fn file_bytes(&self, owner: &Address, id: &str) -> Result<Option<Bytes>, Refusal> {
+    pub(crate) async fn file_bytes(
+        &self,
+        owner: &Address,
+        id: &str,
+    ) -> Result<Option<Bytes>, Refusal> {
         if id.is_empty() {
             return Ok(None);
         }

@@ -30,7 +30,7 @@ use crate::suspended_room::no_room;
 use crate::trail::Fate;
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
 
-const RAW_BYTES_MAX: usize = 192 * 1024;
+pub(crate) const RAW_BYTES_MAX: usize = 192 * 1024;
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 /// The text that is kept of a mail that is only listed.
 const EXCERPT_BYTES_MAX: usize = 512;

@@ -542,12 +542,16 @@ impl PersonalData for Attachments {
         Ok(())
     }
 
-    /// Changes only names. A redacted file is deleted when its tickets release it.
+    /// Changes only names, and none of a file that only other tickets have. A redacted file is deleted
+    /// when its tickets release it.
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
         let owner = model::owner_hash(&subject.identity);
         let rename = |writes: &mut Transaction, found: &Stored<File>| {
             let mut file = found.value.clone();
-            redaction.mask(&mut file.name);
+            let tickets = &found.value.ticket_ids;
+            if tickets.is_empty() || tickets.iter().any(|id| redaction.ticket_ids.contains(id)) {
+                redaction.mask(&mut file.name);
+            }
             if file != found.value {
                 writes.update(found, &file).use_reserve();
             }

@@ -78,7 +78,11 @@ impl PersonalData for Surveys {
         let scan = Scan::index_key(Survey::KIND, &subject.identity.index_key());
         for (cell, survey) in store.scan_cells::<Survey>(scan).await? {
             let redact = |survey: &mut Survey| redaction.mask(&mut survey.comment);
-            store.amend(cell, &survey.id(), redact).await?;
+            if subject.conversation_ids.contains(&survey.id)
+                || redaction.ticket_ids.contains(&survey.id)
+            {
+                store.amend(cell, &survey.id(), redact).await?;
+            }
         }
         Ok(())
     }

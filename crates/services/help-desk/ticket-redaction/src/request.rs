@@ -30,12 +30,13 @@ fn is_author(caller: &Principal, entry: &TicketEntry) -> bool {
 }
 
 /// Returns true unless an agent would change a colleague's ticket. The agent who finds a card number
-/// must be able to remove it at once, so there is no separate permission.
+/// must be able to remove it at once, so there is no separate permission. Their own note does not
+/// count, because they could write into it whatever they want to remove from the ticket.
 fn may_redact(caller: &Principal, ticket: &Ticket, entry: &TicketEntry) -> bool {
     caller.role() != Role::Agent
         || ticket.is_unassigned()
         || ticket.assignee == caller.name
-        || is_author(caller, entry)
+        || (is_author(caller, entry) && entry.public)
 }
 
 /// Returns the job that redacts an entry of a ticket that the caller sees.
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agent_redacts_in_a_colleagues_ticket_only_what_they_wrote() {
+    fn agent_redacts_in_a_colleagues_ticket_only_their_own_reply() {
         let caller =
             |role: Role| Principal { role: role.into(), name: "ana".into(), ..Default::default() };
         let ticket = |assignee: &str| Ticket { assignee: assignee.into(), ..Ticket::default() };
@@ -133,12 +134,15 @@ mod tests {
         let own = TicketEntry {
             actor_kind: ActorKind::Staff.into(),
             actor: "ana".into(),
+            public: true,
             ..Default::default()
         };
         assert!(may_redact(&caller(Role::Agent), &ticket(""), &message));
         assert!(may_redact(&caller(Role::Agent), &ticket("ana"), &message));
         assert!(may_redact(&caller(Role::Agent), &ticket("ben"), &own));
         assert!(!may_redact(&caller(Role::Agent), &ticket("ben"), &message));
+        let note = TicketEntry { public: false, ..own };
+        assert!(!may_redact(&caller(Role::Agent), &ticket("ben"), &note));
         assert!(may_redact(&caller(Role::Supervisor), &ticket("ben"), &message));
     }
 }

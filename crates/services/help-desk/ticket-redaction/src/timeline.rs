@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::is_permanent;
 use service_kit::{
     Address, Entity as _, Redaction, ServiceContext, Stored, Transaction, contended,
 };
@@ -195,10 +196,22 @@ impl Rewrite<'_> {
             files.push((&mut parts.html_file_id, BODY_NAME, body));
         }
         for (id, name, text) in files {
-            let new_id = self.store_file(owner, name, text.into(), writes).await?;
+            let new_id = match self.store_file(owner, name, text.into(), writes).await {
+                // The secret must leave even if nothing can take the file's place, as after the
+                // removal of its channel account.
+                Err(refused) if is_permanent(&refused) => {
+                    self.context.log_failure("store a redacted mail", &refused);
+                    String::new()
+                }
+                stored => stored?,
+            };
             if new_id != *id {
                 content.replaced_files.insert(std::mem::replace(id, new_id.clone()), new_id);
             }
+        }
+        if let Some(headers) = &mut content.entry_mut().mail {
+            headers.has_html &= !(has_new_body && parts.html_file_id.is_empty());
+            headers.has_original &= !parts.original_file_id.is_empty();
         }
         content.mail = Some(parts);
         Ok(())

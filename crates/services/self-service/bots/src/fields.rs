@@ -12,17 +12,19 @@ use service_kit::{locales, require};
 use crate::codes;
 use crate::intent::{self, Intent};
 use crate::model::VALUE_BYTES_MAX;
-use crate::phrases::{self, clauses, strip_end, words};
+use crate::phrases::{self, clauses, consist_of, strip_end, strip_start, words};
 use crate::v1::{BotField, FieldFormat};
 
 const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
 const REFERENCE_BYTES_MAX: usize = 40;
 /// The length from which a word of letters and digits is a reference, whatever precedes it.
 const EVIDENT_REFERENCE_BYTES: usize = 7;
-/// With this many digits, a shorter one is too, unless it follows a word such as "flight".
+/// With this many digits after its letters, a shorter one is too, unless it follows a word such as
+/// "flight".
 const EVIDENT_REFERENCE_DIGITS: usize = 4;
 /// From this many digits, a number that nothing introduces is a phone number.
 const EVIDENT_PHONE_DIGITS: usize = 9;
+const CURRENCY_SIGNS: [char; 6] = ['$', '€', '£', '¥', '￥', '₹'];
 /// Normalized phrases with which a customer points to an earlier message instead of answering.
 const PROTESTS: &str = "already told you|just told you|told you already|i already said|\
     already gave you|see above|schon gesagt|bereits gesagt|déjà dit|已经说过|刚才说了";
@@ -110,7 +112,8 @@ pub(crate) fn find(field: &BotField, said: &str) -> Option<String> {
     let said = narrow(said);
     let is_evident = |place: &Range<usize>| {
         let value = &said[place.clone()];
-        let is_introduced = || introduces_reference(&said[..place.start]);
+        let is_introduced =
+            || introduces_reference(&said[..place.start]) && !is_amount(&said, place);
         match expected_format(field) {
             FieldFormat::Phone => {
                 (value.starts_with('+') || count_digits(value) >= EVIDENT_PHONE_DIGITS)
@@ -120,6 +123,7 @@ pub(crate) fn find(field: &BotField, said: &str) -> Option<String> {
                 let has_letter = value.contains(|letter: char| letter.is_ascii_alphabetic());
                 let is_code = value.len() >= EVIDENT_REFERENCE_BYTES
                     || (count_digits(value) >= EVIDENT_REFERENCE_DIGITS
+                        && value.starts_with(char::is_alphabetic)
                         && strip_end(&words(&said[..place.start]), "unrelated").is_none());
                 (has_letter && is_code) || is_introduced()
             }
@@ -158,15 +162,21 @@ pub(crate) fn find_all(fields: &[BotField], said: &str) -> Vec<(String, String)>
 
 /// Returns the values in a customer's messages. The latest message with a field's value decides.
 pub(crate) fn recall(fields: &[BotField], messages: &[String]) -> Vec<(String, String)> {
+    let is_number = |message: &str| {
+        count_digits(message) == message.len() && (4..EVIDENT_PHONE_DIGITS).contains(&message.len())
+    };
+    let values_in = |message: &String| {
+        let mark = if is_number(message) { "#" } else { "" };
+        find_all(fields, &format!("{mark}{message}"))
+    };
+    let given = Vec::from_iter(messages.iter().map(values_in));
+    let has_rival = |(name, value): &(String, String)| {
+        given.iter().flatten().any(|other| other.0 == *name && other.1 != *value)
+    };
     let mut open = fields.to_vec();
     let mut recalled = Vec::new();
-    for message in messages.iter().rev() {
-        let mut found = find_all(fields, message);
-        // A number alone was the reply to a question, or was meant as a reference.
-        let is_number = count_digits(message) == message.len();
-        if found.is_empty() && is_number && (4..EVIDENT_PHONE_DIGITS).contains(&message.len()) {
-            found = find_all(fields, &format!("#{message}"));
-        }
+    for (message, found) in messages.iter().zip(&given).rev() {
+        let mut found = found.clone();
         found.retain(|(name, _)| open.iter().any(|field| field.name == *name));
         open.retain(|field| {
             let mut values = mentioned(field, message);
@@ -174,6 +184,8 @@ pub(crate) fn recall(fields: &[BotField], messages: &[String]) -> Vec<(String, S
             values.dedup();
             values.len() < 2 && found.iter().all(|(name, _)| *name != field.name)
         });
+        // A number alone may have answered another question, such as that for a postcode.
+        found.retain(|value| !(is_number(message) && has_rival(value)));
         recalled.extend(found);
     }
     recalled
@@ -269,6 +281,17 @@ fn introduces_reference(before: &str) -> bool {
     before.ends_with('#') || strip_reference_name(&words(clause)).is_some()
 }
 
+/// Returns true if a number has a currency, a unit or decimals, as in "my order was 1200 euros".
+fn is_amount(text: &str, place: &Range<usize>) -> bool {
+    let (before, after) = (&text[..place.start], &text[place.end..]);
+    let decimals = after.strip_prefix(['.', ',']);
+    let has_unit = before.trim_end().ends_with(CURRENCY_SIGNS)
+        || after.trim_start().starts_with(CURRENCY_SIGNS)
+        || decimals.is_some_and(|rest| rest.starts_with(char::is_numeric))
+        || strip_start(&words(clauses(after).next().unwrap_or_default()), "units").is_some();
+    has_unit && count_digits(&text[place.clone()]) == place.len()
+}
+
 /// Returns the places in a text that may hold a value.
 fn places(field: &BotField, text: &str) -> Vec<Range<usize>> {
     let (expression, is_value): (&str, fn(&str) -> bool) = match expected_format(field) {
@@ -311,13 +334,21 @@ fn respelled_places(field: &BotField, text: &str) -> Vec<Range<usize>> {
         return Vec::new();
     };
     let mut places = codes::candidates(&field.pattern, text);
+    let mut last_end: Option<usize> = None;
     places.retain(|place| {
         let typed = &text[place.clone()];
-        let is_marked =
-            typed.contains(char::is_alphabetic) || introduces_reference(&text[..place.start]);
-        is_marked
-            && !pattern.is_match(&typed.to_ascii_uppercase())
-            && codes::respell(&pattern, &field.pattern, typed).is_some()
+        let between = last_end.and_then(|end| text.get(end..place.start));
+        let is_listed = between.is_some_and(|between| consist_of(&words(between), "listing", &[]));
+        let is_marked = typed.contains(char::is_alphabetic)
+            || is_listed
+            || introduces_reference(&text[..place.start]);
+        let is_value = is_marked
+            && !is_amount(text, place)
+            && codes::respell(&pattern, &field.pattern, typed).is_some();
+        if is_value {
+            last_end = Some(place.end);
+        }
+        is_value && !pattern.is_match(&typed.to_ascii_uppercase())
     });
     places
 }

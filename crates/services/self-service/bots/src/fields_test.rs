@@ -33,6 +33,8 @@ fn value_is_found_in_earlier_messages_only_if_it_is_evident() {
         (Pattern, "it was AB 1234", Some("AB1234")),
         (Pattern, "I ordered in 2024", None),
         (Reference, "orderd last week mt1001", Some("mt1001")),
+        (Reference, "send it to 1012AB Amsterdam", None),
+        (Reference, "my order was 1200 euros", None),
         (Choice, "I fly business", Some("Business")),
         (Choice, "anything but business", None),
         (Text, "MT-4711", None),
@@ -122,6 +124,13 @@ fn code_gets_the_case_the_separators_and_the_prefix_of_its_pattern() {
         ("MT-[0-9]{4}", "it is mt - 1001", Some("MT-1001")),
         ("MT-[0-9]{4}", "order no. 1001", Some("MT-1001")),
         ("MT-[0-9]{4}", "I paid 1001", None),
+        ("MT-[0-9]{4}", "I ordered 1500 screws", None),
+        ("MT-[0-9]{4}", "my order was $1200", None),
+        ("MT-[0-9]{4}", "the order is 1499.99", None),
+        ("MT-[0-9]{4}", "订单是1200元", None),
+        ("MT-[0-9]{4}", "order 1001 or 1002", None),
+        ("MT-[0-9]{4}", "MT-1001 and 1002", None),
+        ("MT-[0-9]{4}", "order 1001 and 1200 euros", Some("MT-1001")),
         ("MT-[0-9]{4}", "order XY1001", None),
         ("MT-[0-9]{4}", "mt1001@example.com", None),
         ("(MT|XY)-[0-9]{4}", "order 1001", None),
@@ -133,4 +142,15 @@ fn code_gets_the_case_the_separators_and_the_prefix_of_its_pattern() {
         let field = BotField { pattern: pattern.to_owned(), ..field(FieldFormat::Pattern) };
         assert_eq!(fields::find(&field, said).as_deref(), expected, "{pattern}: {said}");
     }
+}
+
+#[test]
+fn number_alone_is_recalled_only_without_a_rival() {
+    let recall = |messages: &str| {
+        let messages = Vec::from_iter(messages.split('|').map(str::to_owned));
+        fields::recall(&[field(FieldFormat::Reference)], &messages).pop().map(|(_, value)| value)
+    };
+    assert_eq!(recall("88231|thanks").as_deref(), Some("88231"));
+    assert_eq!(recall("10115|order 88231").as_deref(), Some("88231"));
+    assert_eq!(recall("order 88231|10115"), None);
 }

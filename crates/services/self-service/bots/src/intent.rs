@@ -142,14 +142,23 @@ pub(crate) fn of(text: &str) -> Option<Intent> {
 fn of_clauses(text: &str) -> Option<Intent> {
     let text = text.replace('👍', ", ok,").replace('🙏', ", thanks,").replace('👎', ", no,");
     let clauses = clauses(&text).filter(|clause| clause.contains(phrases::is_letter));
-    let (clauses, intents): (Vec<_>, Vec<_>) =
+    let (clauses, mut intents): (Vec<_>, Vec<_>) =
         clauses.map(|clause| (clause, of_clause(clause))).unzip();
+    let is_topic = |intent: &Option<Intent>| matches!(intent, None | Some(Intent::Orders));
+    // Before a question, "hi support team" and "can someone help me" are only polite.
+    let last_topic = intents.iter().rposition(is_topic).unwrap_or_default();
+    for (clause, intent) in clauses.iter().zip(&mut intents).take(last_topic) {
+        if *intent == Some(Intent::Person)
+            && consist_of(&phrases::words(clause), "opening", &["addressing"])
+        {
+            *intent = Some(Intent::Greeting);
+        }
+    }
     let first_of =
         |ranked: &[Intent]| ranked.iter().copied().find(|intent| intents.contains(&Some(*intent)));
     if let Some(urgent) = first_of(&[Intent::Anger, Intent::Person]) {
         return Some(urgent);
     }
-    let is_topic = |intent: &Option<Intent>| matches!(intent, None | Some(Intent::Orders));
     let topics = clauses.iter().zip(&intents).filter(|(_, intent)| is_topic(intent));
     let topics = Vec::from_iter(topics);
     let Some(((_, last), before)) = topics.split_last() else {
@@ -171,7 +180,11 @@ fn of_clause(clause: &str) -> Option<Intent> {
     if consist_of(&words, "wait", &["okay", "confirm", "polite", "thanks"]) {
         return Some(Intent::Wait);
     }
-    if is_call_for_person(clause) || has_request_for_person(clause) || summons_staff(&words) {
+    // The classifier does not weigh a negation.
+    if let Some(is_wanted) = summons_staff(&words) {
+        return is_wanted.then_some(Intent::Person);
+    }
+    if is_call_for_person(clause) || has_request_for_person(clause) {
         return Some(Intent::Person);
     }
     match RECOGNIZER.label(&words)? {
@@ -210,8 +223,11 @@ fn has_request_for_person(clause: &str) -> bool {
 }
 
 /// Returns true if a verb asks for a person, whatever precedes it and despite a slip in the noun, as
-/// in "idk just get me a humna".
-fn summons_staff(words: &[String]) -> bool {
+/// in "idk just get me a humna". Returns false if it is negated, and `None` without such a verb.
+fn summons_staff(words: &[String]) -> Option<bool> {
+    if strip_noun(words, "staff").is_some_and(<[String]>::is_empty) {
+        return Some(true);
+    }
     let summons_at = |start: usize| {
         let (before, said) = words.split_at(start);
         let contacted = strip_start(said, "contacting")
@@ -225,9 +241,10 @@ fn summons_staff(words: &[String]) -> bool {
                     .iter()
                     .any(|name| strip_start(rest, name).is_some())
         };
-        contacted.or_else(demanded).is_some_and(is_complete) && !ends_in_negation(before)
+        let is_wanted = || !ends_in_negation(before) || has(before, "insisting");
+        contacted.or_else(demanded).is_some_and(is_complete).then(is_wanted)
     };
-    strip_noun(words, "staff").is_some_and(<[String]>::is_empty) || (0..words.len()).any(summons_at)
+    (0..words.len()).filter_map(summons_at).max()
 }
 
 /// Removes a noun of a section from the start of `words`, with the words that describe it.

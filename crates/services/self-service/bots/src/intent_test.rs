@@ -173,3 +173,14 @@ fn request_for_a_person_is_recognized_among_other_words_and_with_a_slip() {
         assert_ne!(intent::of(text), Some(Intent::Person), "{text}");
     }
 }
+
+#[test]
+fn polite_line_or_refusal_that_names_the_staff_does_not_ask_for_them() {
+    let messages = "Hi support team, how do I pay?|Hello customer service,\nmy lamp is broken|\
+        Hi, can someone help me? How do I pay?|can I cancel without having to speak to someone|\
+        I do not want to talk to a human|I'd rather not talk to a person|我不想转人工";
+    assert_intents(&[None], &[messages]);
+    let requests = "hi, customer service please|hi agent, my lamp is broken|\
+        why can I not talk to a human|怎么还不转人工|I need a human to look at this";
+    assert_intents(&[Some(Intent::Person)], &[requests]);
+}

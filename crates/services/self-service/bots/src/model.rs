@@ -325,7 +325,16 @@ impl Dialogue<'_> {
                 self.session.failures += 1;
                 &found[..found.len().min(ArticleMatch::OFFERED_MAX)]
             }
-            ArticleVerdict::Offer(count) if !self.is_waiting() => &found[..count],
+            ArticleVerdict::Offer(count) if !self.is_waiting() => {
+                // Many questions that no article answers get choices, whatever their wording.
+                let is_repeated = found[0].title == self.session.last_answer;
+                self.session.failures += u32::from(is_repeated);
+                if is_repeated && self.session.failures >= FAILURES_MAX {
+                    return self.leave(Reason::RepeatedFailure);
+                }
+                found[0].title.clone_into(&mut self.session.last_answer);
+                &found[..count]
+            }
             _ => return self.fail(Reason::LowConfidence),
         };
         let mut choices = Vec::from_iter(offered.iter().map(|article| Choice {

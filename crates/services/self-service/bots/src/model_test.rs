@@ -286,3 +286,16 @@ fn follow_up_that_the_last_answer_covers_is_offered_once() {
     chat.say("But how heavy?", &found);
     assert_eq!(chat.end(), (Stage::ToQueue, Reason::RepeatedFailure));
 }
+
+#[test]
+fn choices_that_keep_coming_back_lead_to_a_person() {
+    let found = [article("Bags", 30)];
+    for between in ["Is there a locker for it?", "None of these"] {
+        let mut chat = Chat::default();
+        chat.say("Can you store my bag?", &found);
+        chat.say(between, &found);
+        assert!(!chat.session.is_ending(), "{between}");
+        chat.say("Where can I leave my bag?", &found);
+        assert_eq!(chat.end(), (Stage::ToQueue, Reason::RepeatedFailure), "{between}");
+    }
+}

@@ -65,7 +65,7 @@ pub(crate) enum Source {
 /// A question to a [`Catalog`].
 #[derive(Debug, Clone, Default)]
 pub struct Search {
-    /// The question, of which the first 2,000 characters are used.
+    /// The question, of which the first 2,100 characters are used.
     pub text: String,
     /// The questions before it, one on each line, which a follow-up is read with. May be empty.
     pub previous: String,
@@ -462,7 +462,7 @@ mod tests {
     #[test]
     fn unrelated_clauses_do_not_lower_the_confidence() {
         let question = "How do I reset my password?";
-        let story = "My nephew lent me his laptop yesterday. ".repeat(14);
+        let story = "My nephew lent me his laptop yesterday. ".repeat(50);
         for before in ["Greetings from sunny Lisbon! I adore this brand. ", &story] {
             let found = ask("", &format!("{before}\n{question}\nWarmly, Ines"));
             assert_eq!(found[0].0, "password");

@@ -7,7 +7,8 @@ use text::{fold, simplified};
 
 use crate::wording::{is_frame, is_separator, is_stop_word, is_unspaced, plain};
 
-const MESSAGE_CHARS_MAX: usize = 2_000;
+/// A bot passes on a little over 2,048 bytes, and the question is usually at their end.
+const MESSAGE_CHARS_MAX: usize = 2_100;
 /// Each clause costs a search, so those in the middle of a longer message are combined.
 const CLAUSES_MAX: usize = 8;
 const OPENING_CLAUSES: usize = 3;

@@ -59,7 +59,10 @@ impl PersonalData for Reviews {
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
         let store = &self.context.store;
         let redact = |stored: &mut StoredReview| {
-            let Some(review) = &mut stored.review else {
+            let review = stored.review.as_mut();
+            let Some(review) =
+                review.filter(|review| subject.conversation_ids.contains(&review.conversation_id))
+            else {
                 return;
             };
             redaction.mask(&mut review.appeal);

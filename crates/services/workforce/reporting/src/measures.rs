@@ -216,7 +216,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Total(Sum::Received),
         per_agent: true,
-        definition: "The times that a customer began to wait for a reply outside a live chat, as with mail. The turns of one messenger conversation count once.",
+        definition: "The times that a customer began to wait for a reply outside a live chat, as with email. The turns of one messenger conversation count once.",
     },
     Measure {
         id: "service_level",
@@ -316,7 +316,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: -1,
         formula: Mean(Time::Handle),
         per_agent: true,
-        definition: "Average handle time: the mean time that an agent spent on their own part of a handled conversation, including wrap-up. Mail, replies from the ticket and parts without a reply are left out.",
+        definition: "Average handle time: the mean time that an agent spent on their own part of a handled conversation, including wrap-up. Email, replies from the ticket and parts without a reply are left out.",
     },
     Measure {
         id: "handle_median",
@@ -346,7 +346,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: -1,
         formula: Quotient(Sum::WrapUpMs, Sum::Timed),
         per_agent: true,
-        definition: "The mean time that an agent spent on a handled conversation after their part had ended for the customer. Mail is left out.",
+        definition: "The mean time that an agent spent on a handled conversation after their part had ended for the customer. Email is left out.",
     },
     Measure {
         id: "reply_time",
@@ -356,7 +356,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: -1,
         formula: Quotient(Sum::ReplyMs, Sum::Replied),
         per_agent: true,
-        definition: "The mean time from an agent's accepting a conversation to their first message in it. Mail is left out.",
+        definition: "The mean time from an agent's accepting a conversation to their first message in it. Email is left out.",
     },
     Measure {
         id: "transfers",
@@ -376,7 +376,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Quotient(Sum::BusyMs, Sum::ReadyMs),
         per_agent: true,
-        definition: "The handle time within the interval, weighted by the share of the agent's capacity that each conversation took, divided by the time that agents were ready. Mail is left out. At most 100%.",
+        definition: "The handle time within the interval, weighted by the share of the agent's capacity that each conversation took, divided by the time that agents were ready. Email is left out. At most 100%.",
     },
     Measure {
         id: "fcr",
@@ -456,7 +456,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Total(Sum::BotLeft),
         per_agent: false,
-        definition: "The bot conversations that ended without a confirmation or a handoff: the chat was closed, or the customer went away or stopped writing. Whether they were helped is unknown.",
+        definition: "The bot conversations that ended without a confirmation or a handoff: the chat was ended, or the customer went away or stopped writing. Whether they were helped is unknown.",
     },
     Measure {
         id: "bot_left_rate",
@@ -618,7 +618,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: -1,
         formula: Total(Sum::Backlog),
         per_agent: true,
-        definition: "The tickets that were unresolved at the end of the interval, or are now if it is not over. Pending and snoozed tickets are included.",
+        definition: "The tickets that were unresolved at the end of the interval, or are now if it is not over. Snoozed tickets and those that wait for the customer are included.",
     },
     Measure {
         id: "backlog_age",

@@ -1,17 +1,18 @@
 // Converts between the editor's HTML and text with chat formatting, which chats, messengers and notes have.
 //
-// The text has the notation of `to_text` in `channel-adapter`, which writes the text part of a mail.
+// The text has the notation of `to_text_part` in `channel-adapter`, which writes the text part of a mail.
 
 import { format, textOf } from "../../components/rich-text.js";
 import { escapeHtml } from "./mail.js";
 
 /** @type {Record<string, string | undefined>} */
 const MARKS = { b: "**", strong: "**", i: "_", em: "_", s: "~~", code: "`" };
-const BLOCK = /^(?:blockquote|div|h[1-3]|hr|li|ol|p|pre|table|tbody|thead|tr|ul)$/;
+const BLOCK = /^(?:blockquote|div|h[1-3]|hr|li|ol|p|pre|table|ul)$/;
 const LEVEL = "0123456789+-−=()";
 const SCRIPTS = { sup: { forms: "⁰¹²³⁴⁵⁶⁷⁸⁹⁺⁻⁻⁼⁽⁾", sign: "^" }, sub: { forms: "₀₁₂₃₄₅₆₇₈₉₊₋₋₌₍₎", sign: "_" } };
 const ROMAN_UNITS = ["", "i", "ii", "iii", "iv", "v", "vi", "vii", "viii", "ix"];
 const INDENT = "   ";
+const COLUMN_SPAN_MAX = 12;
 
 /** @param {string} text @param {"sub" | "sup"} tag */
 function script(text, tag) {
@@ -68,17 +69,31 @@ function listLines(list) {
   });
 }
 
+/** Returns a line for each row, in which each cell stays in its column. @param {HTMLTableElement} table */
+function tableLines(table) {
+  /** For each column, the first row that no cell from above takes. @type {number[]} */
+  const freeFrom = [];
+  return [...table.rows].map((row, at) => {
+    /** @type {string[]} */
+    const texts = [];
+    for (const cell of row.cells) {
+      while ((freeFrom[texts.length] ?? 0) > at) texts.push("");
+      for (let spanned = 0; spanned < Math.min(cell.colSpan, COLUMN_SPAN_MAX); spanned++) {
+        freeFrom[texts.length] = at + cell.rowSpan;
+        texts.push(spanned === 0 ? contentLines(cell).join(" ").trim() : "");
+      }
+    }
+    const parts = texts.flatMap((text, column) => (column > 0 ? ["|", text] : [text]));
+    return parts.filter(Boolean).join(" ");
+  });
+}
+
 /** @param {Element} block @returns {string[]} */
 function blockLines(block) {
   const tag = block.localName;
   if (tag === "ul" || tag === "ol") return listLines(block);
   if (tag === "hr") return ["---"];
-  if (tag === "tr") {
-    const cell = (/** @type {Element} */ element) =>
-      contentLines(element).join(" ") +
-      " |".repeat(Math.min(Number(element.getAttribute("colspan") ?? 1) || 1, 12) - 1);
-    return [[...block.children].map(cell).join(" | ")];
-  }
+  if (block instanceof HTMLTableElement) return tableLines(block);
   if (tag === "pre" && !block.querySelector("br, div, s")) return (block.textContent ?? "").trimEnd().split("\n");
   const lines = contentLines(block);
   if (tag === "blockquote") return lines.map((line) => `> ${line}`);

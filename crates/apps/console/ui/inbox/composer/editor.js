@@ -2,13 +2,15 @@
 //
 // Invariant: all HTML that enters the editor passes DOMPurify, whose Trusted Types policy is the only way to parse any.
 
+import { toApiError } from "../../lib/connect.js";
+import { useQuery } from "../../lib/hooks.js";
 import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
 import DOMPurify from "../../vendor/dompurify.js";
 import Squire from "../../vendor/squire.js";
 import { toChatText } from "./chat-text.js";
 import { VARIABLE, triggerAt } from "./completion.js";
 import { useLosses } from "./field.js";
-import { toDraftHtml, withoutStyles } from "./mail.js";
+import { inlineImageIds, toDraftHtml, withoutStyles } from "./mail.js";
 import { hasOnlyFiles, readTransfer } from "./paste.js";
 
 /** @typedef {import("./uploads.js").Source} Source */
@@ -30,7 +32,7 @@ const ALLOWED_IN_HISTORY = {
 };
 const UNDO_STEPS_MAX = 100;
 
-/** The inline images that this page has. Any other one shows its name. @type {Map<string, {url: string, content: Blob}>} */
+/** The inline images that this page has. Any other one shows its name until it is loaded. @type {Map<string, {url: string, content: Blob}>} */
 const images = new Map();
 /** The number of pictures that have been pasted, which numbers their places. */
 let pastedPictures = 0;
@@ -41,6 +43,25 @@ export function showStoredImage(id, content) {
   images.set(id, image);
   for (const shown of document.querySelectorAll(`.mail-field img[data-cid="${CSS.escape(id)}"]`))
     shown.setAttribute("src", image.url);
+}
+
+/**
+ * Loads the images of a draft that was written before a reload, or on another computer.
+ * @param {string} markup @param {(id: string, signal: AbortSignal) => Promise<Blob>} load
+ * @param {(name: string) => void} onExpired
+ */
+export function useStoredImages(markup, load, onExpired) {
+  const ids = inlineImageIds(markup);
+  /** @param {string} id @param {AbortSignal} signal */
+  async function show(id, signal) {
+    try {
+      if (!images.has(id)) showStoredImage(id, await load(id, signal));
+    } catch (error) {
+      if (toApiError(error).reason !== "NOT_FOUND") throw error;
+      onExpired(sanitize(markup).querySelector(`img[data-cid="${id}"]`)?.getAttribute("alt") ?? "");
+    }
+  }
+  useQuery((signal) => Promise.all(ids.map((id) => show(id, signal))), [ids]);
 }
 
 /** Returns an image that was copied from a draft. It is uploaded again, because a file belongs to one customer. @param {Element} image */
@@ -76,10 +97,28 @@ class Editor extends Squire {
     return this;
   }
 
-  /** @override @param {string} text @param {boolean} isPaste */
+  /**
+   * The library also pastes plain text for Shift+Insert and in a code block, where the HTML is used instead. A browser
+   * offers none when the user asks for plain text.
+   * @override @param {string} text @param {boolean} isPaste
+   */
   insertPlainText(text, isPaste) {
+    if (isPaste && this.pendingInsertion) return this.insertHTML("", true);
     this.pendingInsertion = undefined;
     return super.insertPlainText(text, isPaste);
+  }
+
+  /** Makes a key that deletes the whole text also delete the table, the list or the code block around it. @param {string} key */
+  clearWith(key) {
+    const remove = this._keyHandlers[key];
+    this.setKeyHandler(key, (editor, event, range) => {
+      const hasSelection = !range.collapsed;
+      remove?.(editor, event, range);
+      const root = this.getRoot();
+      if (!hasSelection || /[^\s\u200b]/.test(root.textContent ?? "") || root.querySelector("img")) return;
+      root.replaceChildren(this.createDefaultBlock());
+      this.moveCursorToStart();
+    });
   }
 
   /**
@@ -158,8 +197,8 @@ class Editor extends Squire {
   }
 }
 
-/** @param {Editor} editor @returns {import("./field.js").Handle} */
-function handleOf(editor) {
+/** @param {Editor} editor @param {(losses: Set<import("./paste.js").Loss>) => void} showLosses @returns {import("./field.js").Handle} */
+function handleOf(editor, showLosses) {
   /** @param {import("./completion.js").Trigger} [replaced] */
   function selectWord(replaced) {
     editor.focus();
@@ -176,6 +215,7 @@ function handleOf(editor) {
     insertFormatted(pasted, replaced, onFiles) {
       selectWord(replaced);
       void editor.insertPasted(pasted, onFiles);
+      showLosses(pasted.losses);
     },
     selectVariable: () => editor.selectVariable(),
     toggle: (style) => editor.toggle(style),
@@ -210,6 +250,8 @@ export function MailField({ handle, value, placeholder, aria, onChange, onFiles 
     });
     // The handles that resize an image need inline styles, which the page's Content-Security-Policy forbids.
     editor._imageResizer.destroy();
+    editor.clearWith("Backspace");
+    editor.clearWith("Delete");
     editor.addEventListener("input", () => {
       const draft = editor.draft();
       // The editor also reports a change of its own attributes.
@@ -218,7 +260,7 @@ export function MailField({ handle, value, placeholder, aria, onChange, onFiles 
       state.onChange(editor.text(), draft, editor.trigger());
     });
     state.editor = editor;
-    handle.current = handleOf(editor);
+    handle.current = handleOf(editor, losses.show);
     return () => editor.destroy();
   }, []);
   useLayoutEffect(() => {

@@ -43,7 +43,12 @@ export function EnvelopeFields({ item }) {
         )?.focus(),
       );
     }
-    return !shows(name) && html`<button type="button" class="link" onClick=${open}>${label}</button>`;
+    // Leaving an address field can change the composer's height, and the click would then miss.
+    const keepFocus = (/** @type {Event} */ event) => event.preventDefault();
+    return (
+      !shows(name) &&
+      html`<button type="button" class="link" onMouseDown=${keepFocus} onClick=${open}>${label}</button>`
+    );
   }
   /** @param {"cc" | "bcc"} name @param {string[]} addresses */
   const copies = (name, addresses) =>

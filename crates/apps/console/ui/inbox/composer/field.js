@@ -70,9 +70,9 @@ function receiveFormatted(event, onFiles) {
   const { root, pictures, files, losses } = readTransfer(data);
   if (root.querySelector("u")) losses.add("underline");
   // The browser's own text is better if there is nothing to add to it, as for source code.
-  const isPlain =
-    !root.querySelector(":not(div, p, br, pre, u)") && !losses.has("hidden") && data.getData("text/plain");
-  if (!isPlain) {
+  const letters = (/** @type {string | null} */ text) => text?.replace(/\s/g, "");
+  const hasSameText = letters(root.textContent) === letters(data.getData("text/plain"));
+  if (!hasSameText || root.querySelector(":not(div, p, br, pre, u)")) {
     event.preventDefault();
     /** @type {HTMLElement} */ (event.currentTarget).focus();
     // Unlike a change of the value, this can be undone.

@@ -30,7 +30,7 @@ import { isOnCall } from "../voice/store.js";
 import { AudienceNotice, askAboutRoute, currentEnvelope, useAudience } from "./audience.js";
 import { isOvertaken, useReplyStart } from "./crossing.js";
 import { DraftFiles, useDroppedFiles } from "./draft-files.js";
-import { MailField } from "./editor.js";
+import { MailField, useStoredImages } from "./editor.js";
 import { EnvelopeFields } from "./envelope.js";
 import { TextField } from "./field.js";
 import { isWrittenMail, textToHtml } from "./mail.js";
@@ -38,7 +38,7 @@ import { useMode } from "./mode.js";
 import { refusalOf, setRefusal } from "./outbox.js";
 import { hasOnlyFiles } from "./paste.js";
 import { SendButton, WAYS, mailWay } from "./send-button.js";
-import { fileStore, obstacleOf, sendDraft, sendResolution } from "./send.js";
+import { fetchDraftFile, fileStore, obstacleOf, sendDraft, sendResolution } from "./send.js";
 import { SignaturePreview } from "./signature.js";
 import { useCompletion } from "./suggestions.js";
 import { SyncNotice } from "./sync.js";
@@ -194,6 +194,11 @@ function useFiles(draft, handle) {
       isShown.current = false;
     },
     [],
+  );
+  useStoredImages(
+    isMail ? saved(item.id, "html") : "",
+    (id, signal) => fetchDraftFile(draft, id, signal),
+    (name) => setRefusal(item.id, { mode, text: t("fileExpired", { name }) }),
   );
   /** @type {import("./uploads.js").Inline} */
   function inline(stored, content, source) {

@@ -182,9 +182,18 @@ async function deliver(entry) {
   return undefined;
 }
 
+/** Returns the name of an attached file, or of an image in the text. @param {Entry} entry @param {string} [fileId] */
+function fileName({ files, html = "" }, fileId) {
+  const images = [...new DOMParser().parseFromString(html, "text/html").images];
+  return files.find(({ id }) => id === fileId)?.name ?? images.find(({ dataset }) => dataset.cid === fileId)?.alt;
+}
+
 /** @param {Entry} refused @param {ApiError} error */
-function refusalText({ id, request }, error) {
+function refusalText(refused, error) {
+  const { id, request } = refused;
   const work = findWork(id);
+  const expired = error.reason === "NOT_FOUND" && error.metadata.id && fileName(refused, error.metadata.id);
+  if (expired) return t("fileExpired", { name: expired });
   if (error.reason === "WRONG_STATE" && work && stageOf(work) === "onHold") return t("resumeFirst");
   return request && error.reason === "NOT_OWNER" ? t("inColleaguesChat") : errorText(error);
 }

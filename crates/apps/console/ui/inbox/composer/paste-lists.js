@@ -2,17 +2,19 @@
 
 /** A list's `type`, which is empty for bullets, and an item's number. @typedef {{type: string, number: number}} Marker */
 
+/** The bullets that say yes or no, also as letters of the font Wingdings. */
+const TICK = /^[üûþý✓✔✗✘☐☑☒]$/;
 const LEVEL = /mso-list:\s*l\d+\s+level(\d)/i;
 /** @type {Record<string, number>} */
 const ROMAN = { i: 1, v: 5, x: 10 };
 
 /**
- * Reads a marker such as `3.` or `b)`. Returns nothing for one that no list can show, such as `1.2` or `Article 4`.
+ * Reads a marker such as `3.` or `b)`. Returns nothing for one that no list can show, such as `1.2` or `①`.
  * @param {string} text @param {Marker} [previous] Decides whether `i` is a letter. @returns {Marker | undefined}
  */
 function readMarker(text, previous) {
   const [, label = ""] = /^\(?(\d{1,9}|[a-z]|[ivx]+)[.)]$/i.exec(text) ?? /^(\d{1,9})$/.exec(text) ?? [];
-  if (!label) return [...text].length <= 1 ? { type: "", number: 0 } : undefined;
+  if (!label) return /^[^\p{N}\p{Lo}]?$/u.test(text) ? { type: "", number: 0 } : undefined;
   if (/\d/.test(label)) return { type: "1", number: Number(label) };
   const lower = label.toLowerCase();
   const cased = (/** @type {string} */ type) => (label === lower ? type : type.toUpperCase());
@@ -55,11 +57,9 @@ export function restoreWordLists(root) {
     const sibling = open.at(-1)?.level === level ? open.pop() : undefined;
     const text = (element.textContent ?? "").trim();
     const marker = readMarker(text, sibling?.marker);
-    if (!marker) {
-      element.replaceChildren(`${text} `);
-      continue;
-    }
-    element.remove();
+    if (!marker || TICK.test(text)) element.replaceChildren(`${text} `);
+    else element.remove();
+    if (!marker) continue;
     const continues =
       sibling?.marker.type === marker.type && (!marker.type || sibling.marker.number === marker.number - 1);
     const list = continues ? sibling.list : createList(root.ownerDocument, marker);
@@ -69,5 +69,20 @@ export function restoreWordLists(root) {
     const item = list.appendChild(root.ownerDocument.createElement("li"));
     item.append(paragraph);
     open.push({ list, level, marker });
+  }
+}
+
+/** Nests the lists of Word for the web, which writes them one after another and names each one's level. @param {Element} root */
+export function nestWebWordLists(root) {
+  /** The lists up to the previous one that can still get a list inside them. @type {{list: Element, level: number}[]} */
+  let open = [];
+  for (const list of root.querySelectorAll(":is(ol, ul):has(> li[data-aria-level])")) {
+    const level = Number(list.firstElementChild?.getAttribute("data-aria-level"));
+    const between = root.ownerDocument.createRange();
+    between.setStartAfter(open[0]?.list ?? list);
+    between.setEndBefore(list);
+    open = between.toString().trim() ? [] : open.filter((outer) => outer.level < level);
+    if (!list.closest("li, td, th")) open.at(-1)?.list.lastElementChild?.append(list);
+    open.push({ list, level });
   }
 }

@@ -45,7 +45,9 @@ export function stylesOf(markup) {
   const sheet = new CSSStyleSheet();
   sheet.replaceSync([...markup.matchAll(SHEET)].map(([, css]) => css).join("\n"));
   const specificity = (/** @type {CSSStyleRule} */ rule) => Number(/[.#[]/.test(rule.selectorText));
-  const rules = [...sheet.cssRules].filter((rule) => rule instanceof CSSStyleRule).slice(0, RULES_MAX);
+  const styleRules = [...sheet.cssRules].filter((rule) => rule instanceof CSSStyleRule);
+  // `matches` throws for a selector with a namespace.
+  const rules = styleRules.filter((rule) => !rule.selectorText.includes("|")).slice(0, RULES_MAX);
   rules.sort((a, b) => specificity(a) - specificity(b));
   return (element) => {
     const { style } = document.createElement("span");
@@ -67,7 +69,10 @@ function standsOut(color) {
 
 /** Returns true if nothing inside an element is shown. @param {Element} element @param {CSSStyleDeclaration} style */
 export function isHidden(element, style) {
-  const isHiddenInWord = /mso-hide:\s*all/i.test(element.getAttribute("data-style") ?? "");
+  // Word also copies the comments in the margin, which are not meant for the customer.
+  const isHiddenInWord =
+    /mso-hide:\s*all|mso-element:\s*comment/i.test(element.getAttribute("data-style") ?? "") ||
+    element.classList.contains("msocomanchor");
   const isFlat = style.overflow === "hidden" && Number.parseFloat(style.maxHeight) === 0;
   return (
     element.hasAttribute("hidden") || style.display === "none" || style.opacity === "0" || isHiddenInWord || isFlat

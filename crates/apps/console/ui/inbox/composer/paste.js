@@ -5,7 +5,7 @@
 
 import DOMPurify from "../../vendor/dompurify.js";
 import { withoutStyles } from "./mail.js";
-import { restoreWordLists } from "./paste-lists.js";
+import { nestWebWordLists, restoreWordLists } from "./paste-lists.js";
 import { isHidden, lookOf, stylesOf } from "./paste-styles.js";
 
 /** @typedef {import("./paste-styles.js").Look} Look */
@@ -31,7 +31,7 @@ const LIST_TYPES = {
   "upper-roman": "I",
 };
 /** The letters that Outlook shows as signs with the font Wingdings. @type {Record<string, string | undefined>} */
-const SIGNS = { J: "☺", K: "😐", L: "☹", à: "→", è: "→", ß: "←", ü: "✓", û: "✗", "§": "▪", "·": "•" };
+const SIGNS = { J: "☺", K: "😐", L: "☹", à: "→", è: "→", ß: "←", ü: "✓", û: "✗", þ: "☑", ý: "☒", "§": "▪", "·": "•" };
 
 /** Parses HTML in a document that runs and loads nothing. @param {string} markup */
 function parse(markup) {
@@ -141,7 +141,10 @@ function readImage(source, parent, look, reading) {
 
 /** Returns true for a table that arranges a page, and has no data. @param {Element | null} table */
 function isLayout(table) {
-  return !!table && (table.matches("[role=presentation], :has(table)") || table.querySelectorAll("td, th").length < 2);
+  if (!(table instanceof HTMLTableElement)) return false;
+  // Each cell asks, and the browser caches these collections.
+  const hasOneCell = table.rows.length < 2 && (table.rows[0]?.cells.length ?? 0) < 2;
+  return hasOneCell || table.role === "presentation" || table.getElementsByTagName("table").length > 0;
 }
 
 /** Returns the element that stands for a block, or nothing for inline content. @param {Element} source @param {CSSStyleDeclaration} style */
@@ -210,6 +213,7 @@ function readChildren(source, parent, look, reading) {
 function read(markup, finderFor) {
   const body = parse(markup);
   restoreWordLists(body);
+  nestWebWordLists(body);
   /** @type {Pasted} */
   const pasted = { root: document.createElement("div"), pictures: [], losses: new Set() };
   readChildren(body, pasted.root, {}, { ...pasted, styleOf: stylesOf(markup), findPicture: finderFor(body) });

@@ -7,7 +7,7 @@ import { uploadAttachment } from "../../lib/attachments.js";
 import { newId } from "../../lib/connection.js";
 import { withMentionHandles } from "../../lib/names.js";
 import { batch } from "../../lib/preact.js";
-import { uploadTicketFile } from "../../lib/ticket-files.js";
+import { fetchOwnedFile, uploadTicketFile } from "../../lib/ticket-files.js";
 import { isOpen } from "../agent/work.js";
 import { t } from "../messages.js";
 import { NEW_MAIL, isOpenItem, itemPath } from "../paths.js";
@@ -47,6 +47,13 @@ export function fileStore(draft) {
   if (work && isOpen(work) && mode === "reply" && !isMail)
     return (file, options) => uploadAttachment(work.id, file, options);
   return ticket ? (file, options) => uploadTicketFile({ ticketId: ticket.ticketId }, file, options) : t("needsTicket");
+}
+
+/** Returns a file that `fileStore` has stored for a mail. @param {Draft} draft @param {string} attachmentId @param {AbortSignal} signal */
+export function fetchDraftFile(draft, attachmentId, signal) {
+  const { id, ticket } = draft.item;
+  const owner = id === NEW_MAIL ? firstRecipient(draft) : { ticketId: ticket?.ticketId ?? id };
+  return fetchOwnedFile({ ...owner, attachmentId }, signal);
 }
 
 /** How long a draft can rely on a file. The cluster deletes an unsent one after 23 hours. */

@@ -53,7 +53,7 @@ function RedactDialog({ ticketId, row: { entry }, message, selected, onClose }) 
     toast(t(complete ? "redactDone" : "redactContinues"));
   }
   return html`<${Dialog} title=${t("redactTitle")} description=${t("redactWarning")} submitLabel=${t("redactSubmit")} danger
-    disabled=${!secret.trim() && fileIds.length === 0} onSubmit=${redact} onClose=${onClose}>
+    disabled=${!secret.trim() && fileIds.length === 0} errorKey=${requestId} onSubmit=${redact} onClose=${onClose}>
     ${
       source &&
       html`<${Field} as="textarea" label=${t("redactSource")} readonly rows="5" dir="auto" value=${source} onSelect=${takeSelection} />
@@ -121,7 +121,8 @@ export function redactionItems({ ticketId, assignee, released }, row) {
   if (!message || entry?.deleted) return [];
   const target = { ticketId, row, message };
   const isOwnNote = message.isNote && isOwn(row);
-  const mayRedact = hasRole("ROLE_SUPERVISOR") || !assignee || released || assignee === me().name || isOwn(row);
+  const isOwnReply = isOwn(row) && (entry ? entry.public : !message.isNote);
+  const mayRedact = hasRole("ROLE_SUPERVISOR") || !assignee || released || assignee === me().name || isOwnReply;
   return [
     isOwnNote && { label: t("editNote"), icon: "pencil", onSelect: () => askForNoteText(target) },
     isOwnNote && { label: t("deleteNote"), icon: "trash-2", onSelect: () => askToDeleteNote(target) },
