@@ -175,6 +175,8 @@ function skipMediaEmulation(browser) {
     method === "emulation.setMediaFeaturesOverride" ? {} : send(method, parameters);
 }
 
+const TESTS_PER_CLUSTER = 16;
+
 export const test = base.extend({
   browser: [
     async ({ browser }, use) => {
@@ -192,14 +194,15 @@ export const test = base.extend({
     { scope: "worker" },
   ],
   /**
-   * A three-site `antiphon dev` cluster without demo traffic. Only the tests of one file share it, because a cluster
-   * accepts at most 64 configuration changes in ten minutes.
+   * A three-site `antiphon dev` cluster without demo traffic. Only some tests of one file share it, because a cluster
+   * accepts at most 64 configuration changes in ten minutes, and a test makes about three.
    */
   cluster: async ({ running }, use, { file }) => {
-    if (running.file !== file) {
+    if (running.file !== file || running.tests === TESTS_PER_CLUSTER) {
       await running.cluster?.stop();
-      Object.assign(running, { cluster: await startDevCluster(), file });
+      Object.assign(running, { cluster: await startDevCluster(), file, tests: 0 });
     }
+    running.tests += 1;
     await use(running.cluster);
   },
   team: async ({ cluster }, use) => use(await createTeam(cluster)),
