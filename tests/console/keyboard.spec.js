@@ -196,3 +196,28 @@ test("spam is undone by keyboard, and an action that is not available leaves the
   await page.keyboard.press("Alt+z");
   await expect.poll(desk.ticket).toMatchObject({ spam: false, awaitsReply: true, waitingSinceWallMs });
 });
+
+test("a bulk change and its Undo go to each cell's leader separately", async ({ page, cluster }) => {
+  const subject = `Two sites ${newId()}`;
+  const ticketIds = [];
+  for (const account of ["web-de", "web-us"]) {
+    const request = { requestId: newId(), account, customer: "ann", subject };
+    ticketIds.push((await cluster.api("TicketService/CreateTicket", request)).ticket.ticketId);
+  }
+  const sent = [];
+  page.on("request", (request) => {
+    if (!/\/(BulkUpdateTickets|UndoStatusChange)$/.test(request.url())) return;
+    const { tickets, ticketIds } = request.postDataJSON();
+    sent.push(ticketIds ?? tickets.map(({ ticketId }) => ticketId));
+  });
+  await signIn(page, cluster.url, "admin", "/inbox/active");
+  const listed = rows(page).filter({ hasText: subject });
+  await expect(listed).toHaveCount(2);
+  for (const row of await listed.all()) await row.getByRole("checkbox").check();
+  await button(page.locator(".bulk"), "Resolve").click();
+  await expect(toasts(page)).toContainText("2 tickets were updated.");
+  await button(toasts(page), "Undo").click();
+  const statusOf = async (ticketId) => (await cluster.api("TicketService/GetTicket", { ticketId })).ticket.status;
+  await expect.poll(() => Promise.all(ticketIds.map(statusOf))).toEqual(["TICKET_STATUS_NEW", "TICKET_STATUS_NEW"]);
+  expect(sent.toSorted()).toEqual(ticketIds.flatMap((id) => [[id], [id]]).toSorted());
+});

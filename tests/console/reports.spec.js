@@ -55,12 +55,14 @@ test("a conversation that has just ended is in the report, and a drill-down open
 test("sample history fills every panel", async ({ page, cluster, team }) => {
   await cluster.api("ReportService/CreateSampleHistory", { requestId: newId(), days: 15 });
   await connectChannels(cluster, team);
-  await test.step("surveys count the same days, and say that they leave the sample out", async () => {
+  await test.step("surveys count the same days and the same ratings", async () => {
     const summary = page.waitForRequest(/SummarizeSurveys$/, { timeout: 60_000 });
     await signIn(page, cluster.url, "admin", "/surveys");
-    const { total } = await cluster.api("ReportService/RunReport", { query: { days: 7, timeZone: "Europe/Berlin" } });
+    const query = { days: 7, timeZone: "Europe/Berlin", measures: ["ratings"] };
+    const { total } = await cluster.api("ReportService/RunReport", { query });
     expect((await summary).postDataJSON().filter.fromWallMs).toBe(Number(total.fromWallMs));
-    await expect(page.getByText("Reports also count the ratings of the sample data")).toBeVisible();
+    const answers = `${total.values.ratings.toLocaleString("en-US")} answers`;
+    await expect(page.getByRole("region", { name: "CSAT" })).toContainText(answers);
   });
   await page.goto(`${cluster.url}/reports?zone=Asia/Shanghai&measure=offered`);
   await expect(page.getByText("Sample data")).toBeVisible();
@@ -164,7 +166,7 @@ test("a region's profile reaches a waiting customer and their agent", async ({ p
   await expectAccessible(page, "region-profile");
   await page.getByRole("link", { name: "Customer regions" }).first().click();
   await button(page, "Estimate now").click();
-  await expect(page.getByRole("row", { name: "Frankfurt" })).toContainText("0:01");
+  await expect(page.getByRole("row", { name: "Frankfurt" }).last()).toContainText("0:01");
 
   const widget = await openWidget(page, cluster, team.account);
   await send(widget, "Hello");

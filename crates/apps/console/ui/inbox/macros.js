@@ -26,7 +26,7 @@ import { t as inbox } from "./messages.js";
 import { askInDialog, mayPassUnseen } from "./seen.js";
 import { useActions } from "./shortcuts.js";
 import { confirmStatus, leave, streamSequence } from "./ticket/actions.js";
-import { changesSettled, write } from "./ticket/data.js";
+import { changesSettled, write, writeByCell } from "./ticket/data.js";
 import { hasNewStatus } from "./ticket/labels.js";
 
 /** @typedef {import("./ticket/page.js").Item} Item */
@@ -155,20 +155,20 @@ export function BulkMacroMenu({ chosen, onApplied }) {
     const targets = chosen.map(({ ticketId, lastSequence }) => ({ ticketId, seenSequence: lastSequence }));
     review(macro, title, macro.actions?.reply ?? "", async (requestId, reply) => {
       if (reply || setsAside(macro)) askInDialog(chosen.map(({ ticketId }) => ticketId));
-      const outcome = await write("RuleService/ApplyMacro", {
+      const { outcomes, failures } = await writeByCell(
+        targets,
+        (tickets, id) => write("RuleService/ApplyMacro", { requestId: id, macroId: macro.macroId, tickets, reply }),
         requestId,
-        macroId: macro.macroId,
-        tickets: targets,
-        reply,
-      });
+      );
+      const applied = outcomes.flatMap(({ tickets }) => tickets);
       /** @param {tickets.Ticket} after */
       const isMoved = (after) =>
         hasNewStatus(
           chosen.find(({ ticketId }) => ticketId === after.ticketId),
           after,
         );
-      const movedIds = setsStatus(macro) ? outcome.tickets.filter(isMoved).map(({ ticketId }) => ticketId) : [];
-      onApplied({ updated: outcome.tickets.length, failures: outcome.failures }, movedIds);
+      const movedIds = setsStatus(macro) ? applied.filter(isMoved).map(({ ticketId }) => ticketId) : [];
+      onApplied({ updated: applied.length, failures }, movedIds);
     });
   }
   const items = macros.value.map((macro) => ({ label: macro.name, onSelect: () => ask(macro) }));
