@@ -225,6 +225,7 @@ test("the sample data is believable", async ({ demo, page }) => {
   await page.goto(`${demo.url}/status`);
   await expect(page).toHaveTitle("Meridian Travel · Service status");
   await expect(page.getByRole("status")).toHaveText("Customer service is operating normally");
+  await expect(page.getByText("Meridian Travel")).toBeVisible();
   await expect(page.getByText(/lasted 47 minutes/)).toBeVisible();
   await expectAccessible(page, "demo-status");
   await signIn(page, demo.url, "admin", "/surveys");

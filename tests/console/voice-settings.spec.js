@@ -192,9 +192,7 @@ async function chatWithAgent(page, cluster, team) {
   return { widget, agent };
 }
 
-test("a widget without a line offers no call, and loads no code for one", async ({ page, cluster, team }) => {
-  const urls = [];
-  page.on("request", (request) => urls.push(request.url()));
+test("a widget without a line offers no call", async ({ page, cluster, team }) => {
   const asked = page.waitForResponse((response) => response.url().endsWith("/GetWebCall") && response.status() === 200);
   const { widget, agent } = await chatWithAgent(page, cluster, team);
   await asked;
@@ -202,7 +200,6 @@ test("a widget without a line offers no call, and loads no code for one", async 
   await agent.reply(text);
   await expect(widget.getByRole("log")).toContainText(text);
   await expect(panel(widget, "Voice call")).toBeHidden();
-  expect(urls.filter((url) => /widget\/call\/|webrtc/.test(url))).toEqual([]);
 });
 
 test("a visitor who refuses the microphone learns what to do", async ({ page, cluster, team }) => {

@@ -28,7 +28,7 @@ async function loadStatus(signal) {
   };
 }
 
-const title = () => [connection.info.value?.companyName, t("title")].filter(Boolean).join(" · ");
+const company = () => connection.info.value?.companyName;
 
 function LanguageMenu() {
   /** @param {{currentTarget: HTMLSelectElement}} event */
@@ -74,7 +74,10 @@ function StatusPage() {
   const [tone, symbol, text] = overall(data?.open, isStale);
   const checked = data && t("checked", { time: time(data.wallMs, { timeZoneName: "short" }) });
   return html`<main class="status-page">
-    <header class="row"><h1 class="grow">${title()}</h1><${LanguageMenu} /></header>
+    <header class="row">
+      <hgroup class="grow"><p class="company" dir="auto">${company()}</p><h1>${t("title")}</h1></hgroup>
+      <${LanguageMenu} />
+    </header>
     ${
       data || isStale
         ? html`<div class="card overall">
@@ -102,7 +105,7 @@ function StatusPage() {
 
 await startTranslation(["customer", "components"], () => [chosenLanguage.value, ...navigator.languages]);
 effect(() => {
-  document.title = title();
+  document.title = [company(), t("title")].filter(Boolean).join(" · ");
 });
 // This learns the other sites' addresses, to which the page moves if its own site fails.
 void connection.start();

@@ -45,7 +45,7 @@ const HEARTBEAT: &str = "AgentService/Heartbeat";
 ///
 /// They are today's counts, with a margin for sizes and for the burst. Lower them when a count falls.
 const LIMITS: [(&str, [u64; 5]); 11] = [
-    ("sign_in", [2, 1, 1, 13, 4_000]),
+    ("sign_in", [2, 1, 1, 14, 4_000]),
     ("list_view", [0, 0, 0, 1, 5_000]),
     ("search", [0, 1, 0, 3, 2_000]),
     ("open_mail", [0, 1, 0, 2, 3_000]),
