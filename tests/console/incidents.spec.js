@@ -299,8 +299,14 @@ test("the status page keeps updating after kill -9 of its site", async ({ page }
     await Promise.all([page.waitForResponse(knowsAllSites), page.goto(`${cluster.urls.fra}/status?lang=zh-TW`)]);
     await expect(page.getByText("客服系統運作正常")).toBeVisible();
     await cluster.kill("fra");
-    // The cluster opens an incident for the site, which only another site can report.
-    await expect(region(page, "目前公告")).toContainText("我們遇到技術問題", { timeout: 60_000 });
+    // The cluster opens an incident for the site, which customers hear of only once staff give it a notice.
+    const list = () => cluster.api("IncidentService/ListIncidents").catch(() => ({ incidents: [] }));
+    await expect.poll(async () => (await list()).incidents.length, { timeout: 60_000 }).toBe(1);
+    expect((await cluster.api("IncidentService/GetStatusPage")).notices).toEqual([]);
+    const [{ incidentId, revision, details }] = (await list()).incidents;
+    const update = { requestId: newId(), incidentId, revision, details: { ...details, notice: {} } };
+    await cluster.api("IncidentService/UpdateIncident", update);
+    await expect(region(page, "目前公告")).toContainText("我們遇到技術問題");
     await expect(page.getByText("部分服務受到影響")).toBeVisible();
     await expectAccessible(page, "status-failover");
   } finally {
