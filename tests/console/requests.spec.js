@@ -164,6 +164,8 @@ test("a wallboard makes the requests of the benchmark's wallboards", async ({ pa
 test("a report makes the requests of the benchmark's reports", async ({ page, cluster, team }) => {
   await signIn(page, cluster.urls.fra, team.supervisor, "/wallboard");
   const calls = await record(page);
+  // The inbox starts in the background, as it does behind a wallboard.
+  calls.allow(supervisor.open_wallboard.at(-1));
   await calls.step([openConsole, script.report_focus, supervisor.open_report], () =>
     page.goto(`${cluster.urls.fra}/reports`),
   );
