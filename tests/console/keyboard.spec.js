@@ -100,12 +100,18 @@ test("on a Mac, Option types, and the shortcuts have the Mac's keys", async ({ p
   await expectAccessible(page, "shortcuts-phone");
 });
 
-test("every way to change a status has an undo that restores the ticket", async ({ page, cluster }) => {
+/** Stores the macro "Done", which tags and resolves a ticket. */
+async function storeMacro({ api }) {
   const actions = { changes: { status: "TICKET_STATUS_RESOLVED", addTags: ["done"] } };
-  await cluster.api("RuleService/SetMacros", {
+  await api("RuleService/SetMacros", {
     requestId: newId(),
+    revision: (await api("RuleService/ListMacros")).revision,
     macros: [{ macroId: "done", name: "Done", actions }],
   });
+}
+
+test("every way to change a status has an undo that restores the ticket", async ({ page, cluster }) => {
+  await storeMacro(cluster);
   const desk = await openMailThread(page, cluster);
   const { status, waitingSinceWallMs } = await desk.ticket();
   const expectStatus = (wanted) => expect.poll(async () => (await desk.ticket()).status).toBe(wanted);
@@ -198,6 +204,7 @@ test("spam is undone by keyboard, and an action that is not available leaves the
 });
 
 test("a bulk change and its Undo go to each cell's leader separately", async ({ page, cluster }) => {
+  await storeMacro(cluster);
   const subject = `Two sites ${newId()}`;
   const ticketIds = [];
   for (const account of ["web-de", "web-us"]) {
@@ -206,18 +213,25 @@ test("a bulk change and its Undo go to each cell's leader separately", async ({ 
   }
   const sent = [];
   page.on("request", (request) => {
-    if (!/\/(BulkUpdateTickets|UndoStatusChange)$/.test(request.url())) return;
+    if (!/\/(BulkUpdateTickets|ApplyMacro|UndoStatusChange)$/.test(request.url())) return;
     const { tickets, ticketIds } = request.postDataJSON();
     sent.push(ticketIds ?? tickets.map(({ ticketId }) => ticketId));
   });
   await signIn(page, cluster.url, "admin", "/inbox/active");
   const listed = rows(page).filter({ hasText: subject });
-  await expect(listed).toHaveCount(2);
-  for (const row of await listed.all()) await row.getByRole("checkbox").check();
-  await button(page.locator(".bulk"), "Resolve").click();
-  await expect(toasts(page)).toContainText("2 tickets were updated.");
-  await button(toasts(page), "Undo").click();
   const statusOf = async (ticketId) => (await cluster.api("TicketService/GetTicket", { ticketId })).ticket.status;
-  await expect.poll(() => Promise.all(ticketIds.map(statusOf))).toEqual(["TICKET_STATUS_NEW", "TICKET_STATUS_NEW"]);
-  expect(sent.toSorted()).toEqual(ticketIds.flatMap((id) => [[id], [id]]).toSorted());
+  async function applyMacro() {
+    await choose(page, "Apply a macro to the selected tickets", "Done");
+    await button(page.getByRole("dialog"), "Apply").click();
+  }
+  for (const change of [() => button(page.locator(".bulk"), "Resolve").click(), applyMacro]) {
+    await expect(listed).toHaveCount(2);
+    for (const row of await listed.all()) await row.getByRole("checkbox").check();
+    await change();
+    await expect(toasts(page)).toContainText("2 tickets were updated.");
+    await button(toasts(page), "Undo").click();
+    await expect.poll(() => Promise.all(ticketIds.map(statusOf))).toEqual(["TICKET_STATUS_NEW", "TICKET_STATUS_NEW"]);
+    await leaveList(page);
+    expect(sent.splice(0).toSorted()).toEqual(ticketIds.flatMap((id) => [[id], [id]]).toSorted());
+  }
 });
