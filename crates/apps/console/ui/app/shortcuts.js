@@ -1,7 +1,7 @@
 // The one listener for the shortcuts of `lib/keys.js`, and for text that is typed outside a text field.
 //
-// Invariant: typing presses nothing. It goes into the screen's composer. Without one, it is dropped together with its
-// spaces and line breaks, which would press the focused button.
+// Invariant: typed text never triggers an action. It goes into the screen's composer. If there is none, it is dropped,
+// including its spaces and line breaks, which would press the focused button.
 
 import { SHORTCUTS, shortcutOf, typesCharacter } from "../lib/keys.js";
 import { useLayoutEffect, useRef } from "../lib/preact.js";

@@ -1,4 +1,4 @@
-// What the user has seen of the open thread, and the question before they act past something that they have not.
+// Tracks which messages of the open thread the user has seen, and asks before a reply or a status skips an unseen one.
 //
 // Invariant: a message is seen only once it has been on the screen: inside the timeline's visible part, in a visible tab,
 // and not behind a dialog. Having loaded it is not enough.

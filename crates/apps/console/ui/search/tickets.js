@@ -1,4 +1,4 @@
-// The tickets that a search finds. The address has their number, so that returning from a ticket shows the same list.
+// The tickets that a search finds. The URL says how many are shown, so that going back shows the same list.
 
 import { route, setQuery } from "../app/router.js";
 import { ExportButton, readAllRows } from "../components/export.js";

@@ -1,4 +1,4 @@
-//! What follows the mails of staff: the mailbox's signature, or else the author's own.
+//! The signature of a mail that staff write: the mailbox's, or else the author's own.
 //!
 //! A logo is part of its signature's record, so every site has it and nothing must sweep it. Each
 //! mail stores it as a file of the customer, so a later logo does not change earlier mails.

@@ -102,7 +102,7 @@ pub(crate) async fn read_body(
     }
 }
 
-/// One pass over one ticket.
+/// Applies a redaction to the records of one ticket.
 pub(crate) struct Rewrite<'a> {
     pub(crate) context: &'a ServiceContext,
     pub(crate) cell: u32,

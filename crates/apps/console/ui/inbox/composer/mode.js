@@ -1,6 +1,6 @@
 // Whether the composer writes a reply or a note, and whether it is in use.
 //
-// Invariant: once the user has started, only they switch from a note to a reply.
+// Invariant: a note that the user has begun becomes a reply only if they choose that.
 
 import { useLayoutEffect, useRef, useState } from "../../lib/preact.js";
 import { focusRequest } from "../agent/actions.js";

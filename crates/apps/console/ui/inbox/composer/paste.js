@@ -1,6 +1,6 @@
 // Reads pasted and dropped HTML into the few elements that a mail needs.
 //
-// Invariant: whatever has a meaning is either kept or named among the losses. The result is built from new elements,
+// Invariant: meaningful formatting is either kept or reported as a `Loss`. The result is built from new elements,
 // so no element or attribute of the source reaches the page unless this module copies it.
 
 import DOMPurify from "../../vendor/dompurify.js";

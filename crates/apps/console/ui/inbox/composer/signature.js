@@ -1,4 +1,4 @@
-// Shows what the cluster adds to the end of a mail, and edits the user's own part of it.
+// Previews the signature that the cluster adds to a mail, and edits the user's own signature.
 
 import { field } from "../../components/draft.js";
 import { showForm } from "../../components/form-dialogs.js";

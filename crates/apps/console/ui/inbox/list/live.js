@@ -1,4 +1,4 @@
-// The supervisor's view of what is going on now. It includes what has no ticket yet, such as a call that waits.
+// The supervisor's Live view: open conversations and callbacks, including those without a ticket, such as a waiting call.
 
 import { route, setQuery } from "../../app/router.js";
 import { ExportButton, readAllRows, toSheet } from "../../components/export.js";

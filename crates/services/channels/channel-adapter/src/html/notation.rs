@@ -1,4 +1,4 @@
-//! How plain text writes what HTML shows by position: list markers, superscripts and subscripts.
+//! Writes list markers, superscripts and subscripts as plain text.
 
 const LEVEL: &str = "0123456789+-−=()";
 const RAISED: &str = "⁰¹²³⁴⁵⁶⁷⁸⁹⁺⁻⁻⁼⁽⁾";
