@@ -28,6 +28,9 @@ pub enum ReadMode {
     /// Reads use this node's replicas, and nothing is written. A replica must be fresh and have
     /// reached the session's position. Otherwise, or without a session, one barrier comes first.
     Replica,
+    /// Reads use this node's replicas after one barrier for each group. Each write is sent to its
+    /// leader, and the reads that follow it take new barriers.
+    Barrier,
     /// This node leads a cell, and reads it without a barrier. Other groups are read with a quorum.
     Leader {
         /// The cell.
@@ -106,6 +109,11 @@ impl Scope {
     pub fn as_leader(&self, cause: &'static str, cell: u32, term: u64) -> Arc<Self> {
         let mode = ReadMode::Leader { cell, term };
         Arc::new(Self::new(cause, mode, self.session.clone(), self.seen.clone()))
+    }
+
+    /// Returns a scope within this one, with [`ReadMode::Barrier`].
+    pub fn with_barriers(&self) -> Arc<Self> {
+        Arc::new(Self::new(self.cause, ReadMode::Barrier, None, self.seen.clone()))
     }
 
     /// Runs `work` within this scope, with [`ReadMode::Replica`]. If it tries to write, it is
@@ -190,6 +198,11 @@ impl Scope {
     /// Returns the cached decision whether this scope reads a group from the local replica.
     pub fn source(&self, group: u32) -> Arc<OnceCell<bool>> {
         self.sources.lock().entry(group).or_default().clone()
+    }
+
+    /// Forgets every [`Self::source`], so that the next read of each group takes a barrier.
+    pub fn forget_sources(&self) {
+        self.sources.lock().clear();
     }
 
     /// Inspects or changes what the scope knows about its reads as a leader.

@@ -7,7 +7,7 @@
 //!
 //! - A replica serves a session only if it has reached the session's position, and if both it and the
 //!   replica of the control group are fresh. The latter bounds the delay of a revocation.
-//! - Nothing is written in a scope that reads replicas.
+//! - Nothing is written in a scope that reads replicas without a barrier.
 //! - What a leader decides without a barrier commits only in the term in which it read.
 
 use std::collections::BTreeMap;
@@ -226,16 +226,31 @@ impl ScopedClient {
             ReadMode::Leader { cell, term } => {
                 cell == group && replica.leads_in(term) && begin_leader_read(&scope)
             }
-            _ => {
-                let source = scope.source(group);
-                let is_source = source.get_or_try_init(|| self.prepare(&scope, group, &replica));
-                *is_source.await? && replica.position() >= scope.seen_of(group)
+            // Concurrent writes keep raising the position, which a follower reaches just after them.
+            ReadMode::Barrier => {
+                self.is_source(&scope, group, &replica).await?
+                    && replica.reaches(scope.seen_of(group)).await
+            }
+            ReadMode::Quorum | ReadMode::Replica => {
+                self.is_source(&scope, group, &replica).await?
+                    && replica.position() >= scope.seen_of(group)
             }
         };
         if is_readable {
             self.count_read("replica");
         }
         Ok(is_readable.then_some(replica))
+    }
+
+    /// Returns the scope's cached result of [`Self::prepare`].
+    async fn is_source(
+        &self,
+        scope: &Scope,
+        group: u32,
+        replica: &Replica,
+    ) -> Result<bool, Refusal> {
+        let source = scope.source(group);
+        source.get_or_try_init(|| self.prepare(scope, group, replica)).await.copied()
     }
 
     /// Makes a replica recent enough for a scope. Returns false if it lags too much.
@@ -287,6 +302,11 @@ impl ScopedClient {
         match scope.mode() {
             ReadMode::Quorum => {}
             ReadMode::Replica => return scope.refuse_write().await,
+            ReadMode::Barrier => {
+                let result = self.send_write(scope.cause(), call).await;
+                scope.forget_sources();
+                return result;
+            }
             ReadMode::Leader { cell, term } if cell == call.group => {
                 return self.write_as_leader(&scope, term, call).await;
             }

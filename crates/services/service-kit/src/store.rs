@@ -175,6 +175,23 @@ impl Store {
         result.unwrap_or_else(|| Err(internal("a read has tried to write")))
     }
 
+    /// Like [`Self::after_barriers`], for a job that also writes. Each read sees all that was
+    /// acknowledged before `work` began, or before its latest write returned.
+    ///
+    /// # Errors
+    /// Returns the refusal of `work`, or that of [`Self::end_leader_reads`].
+    pub async fn with_barriers<T>(
+        &self,
+        work: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let Some(scope) = Scope::current() else {
+            return work.await;
+        };
+        self.before_write().await;
+        self.end_leader_reads().await?;
+        scope.with_barriers().run(work).await
+    }
+
     /// Runs lookups in a snapshot of a cell, on a thread that may wait for the disk.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::api::{ErrorReason, OpenRequest};
+use customers::v1::{EraseCustomerRequest, IdentityKey};
 use platform::{Env, memory};
 use ports::Group as _;
 use proto_api::rpc::{Rpc, decode_response, encode};
@@ -135,6 +136,25 @@ async fn session_reads_its_own_writes_at_any_site_and_others_lag_briefly() {
     }
     let mut garbled = Session { token: Some("yesterday".to_owned()), ..writer };
     assert_eq!(reason(&garbled.read(sha, &ticket).await.unwrap_err()), "FIELD_INVALID");
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_across_distant_sites_fits_in_a_clients_budget() {
+    let env = memory::env(928);
+    let (dev, mut session, ticket) = distant_sites(&env).await;
+    let fra = &dev.nodes()[1];
+    for _ in 0..4 {
+        session.create(fra).await;
+    }
+    let request = EraseCustomerRequest {
+        identity: Some(IdentityKey { account: "web-de".to_owned(), address: "ann".to_owned() }),
+        reason: "request 7".to_owned(),
+        ..Default::default()
+    };
+    let (_, waited) = session.call(fra, request).await.unwrap();
+    assert!(waited < client::CALL_BUDGET_DEFAULT, "{waited:?}");
+    assert_eq!(reason(&session.read(fra, &ticket).await.unwrap_err()), "NOT_FOUND");
     dev.shutdown().await;
 }
 

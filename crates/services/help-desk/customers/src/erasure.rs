@@ -263,12 +263,13 @@ impl Service {
         }
     }
 
-    /// Asks all services at once, because each of them makes round trips to every site.
+    /// Asks all services at once, because each of them makes round trips to every site. They read
+    /// this node's replicas, so that only their writes add round trips.
     async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let services = self.personal_data();
         let mut erasures = Vec::new();
         for service in &services {
-            erasures.push(service.erase(subject));
+            erasures.push(self.context.store.with_barriers(service.erase(subject)));
         }
         join_all(erasures).await.into_iter().collect()
     }
@@ -380,14 +381,17 @@ impl Service {
                 self.commit(cell_of(&profile.id)?, writes).await?;
             }
         }
-        let store = &self.context.store;
-        for cell in store.cells() {
-            if let Some(pointer) = store.get::<Pointer>(cell, &hash_of(identity)).await? {
-                let mut writes = Transaction::default();
-                writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
-                self.commit(cell, writes).await?;
-            }
-        }
-        Ok(())
+        let cells = self.context.store.cells().into_iter();
+        try_join_all(cells.map(|cell| self.delete_pointer(cell, identity))).await.map(drop)
+    }
+
+    async fn delete_pointer(&self, cell: u32, identity: &Address) -> Result<(), Refusal> {
+        let found = self.context.store.get::<Pointer>(cell, &hash_of(identity)).await?;
+        let Some(pointer) = found else {
+            return Ok(());
+        };
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
+        self.commit(cell, writes).await
     }
 }
