@@ -17,6 +17,7 @@ use proto_internal::raft::v1::{
 };
 use requests::errors;
 use requests::errors::slow_consumer;
+use requests::methods::FILE_COPIES_METHOD;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -307,4 +308,17 @@ async fn node_admin_call_runs_on_the_target_node_and_returns_its_refusal() {
     let start = Instant::now();
     assert!(admin_call(3, reload).await.is_none());
     assert_eq!(start.elapsed(), Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_does_not_share_the_connection_of_chat_messages() {
+    let nodes = TwoNodes::new().await;
+    let chunk = ForwardCall { method: FILE_COPIES_METHOD.to_owned(), ..ForwardCall::default() };
+    let copying = nodes.edge.node_admin_call(2, chunk, Duration::from_secs(10));
+    let closing = async {
+        sleep(Duration::from_millis(500)).await;
+        nodes.edge.open_conn(2).unwrap().close_requested.notify_one();
+    };
+    let (copied, ()) = tokio::join!(copying, closing);
+    copied.unwrap().unwrap();
 }

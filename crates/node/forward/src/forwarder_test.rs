@@ -24,6 +24,7 @@ use proto_internal::raft::v1::{
 };
 use raft::Directory;
 use requests::errors;
+use requests::methods::FILE_COPIES_METHOD;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -121,11 +122,14 @@ impl crate::serve::PeerKeys for StubNode {
 #[async_trait::async_trait]
 impl ports::NodeAdmin for StubNode {
     fn handles(&self, method: &str) -> bool {
-        [SetLogLevelRequest::PATH, ReloadConfigRequest::PATH].contains(&method)
+        [SetLogLevelRequest::PATH, ReloadConfigRequest::PATH, FILE_COPIES_METHOD].contains(&method)
     }
 
     async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
         assert_eq!(node, "", "the target node should already be resolved");
+        if call.method == FILE_COPIES_METHOD {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
         if call.is::<SetLogLevelRequest>() {
             Err(errors::field_invalid("filter", "is invalid"))
         } else {

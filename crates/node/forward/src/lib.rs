@@ -99,6 +99,8 @@ struct ForwarderShared {
     routes: LeaderRoutes,
     handlers: RwLock<BTreeMap<u32, Arc<dyn LeaderClient>>>,
     links: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
+    /// The second link to each peer with which this node has exchanged a file.
+    file_links: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
     /// The addresses of nodes that have called `Discover` and are not in the directory.
     unknown_callers: Mutex<BTreeSet<String>>,
 }
@@ -131,6 +133,7 @@ impl Forwarder {
             routes,
             handlers: RwLock::default(),
             links: Mutex::default(),
+            file_links: Mutex::default(),
             unknown_callers: Mutex::default(),
         };
         Self { shared: Opaque::new(shared) }
@@ -156,6 +159,7 @@ impl Forwarder {
 
     /// Maintains a connection to each of `peers` and drops all other links.
     pub fn set_peers(&self, peers: &[u64]) {
+        self.shared.file_links.lock().retain(|peer, _| peers.contains(peer));
         let mut links = self.shared.links.lock();
         links.retain(|peer, _| peers.contains(peer));
         for peer in peers {
@@ -177,10 +181,17 @@ impl Forwarder {
         Arc::clone(link)
     }
 
+    fn file_link(&self, peer: u64) -> Arc<PeerLink> {
+        let mut links = self.shared.file_links.lock();
+        let link = links.entry(peer).or_insert_with(|| Arc::new(self.start_link(peer)));
+        Arc::clone(link)
+    }
+
     /// Drops all handlers and links to release the resources that they hold.
     pub fn close(&self) {
         self.shared.handlers.write().clear();
         self.shared.links.lock().clear();
+        self.shared.file_links.lock().clear();
     }
 
     /// Returns true if this node has a forwarding connection to `peer`.
@@ -259,14 +270,7 @@ impl Forwarder {
 
     /// Returns the connection to a peer, waiting for one until `deadline`.
     async fn wait_for_conn(&self, peer: u64, deadline: Instant) -> Option<Arc<ForwardConn>> {
-        let link = self.link(peer);
-        if let Some(conn) = link.conn() {
-            return Some(conn);
-        }
-        let mut state = link.state();
-        let up = state.wait_for(|conn| conn.as_ref().is_some_and(|conn| !conn.is_closed()));
-        let found = timeout_at(deadline, up).await.ok()?.ok()?;
-        found.clone()
+        self.link(peer).wait_for_conn(deadline).await
     }
 
     async fn try_call(&self, route: Route, call: &ForwardCall, deadline: Instant) -> CallResult {

@@ -16,7 +16,7 @@ use proto_internal::raft::v1::{
 };
 use raft::{Directory, root_cause};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -105,6 +105,17 @@ impl PeerLink {
     /// Returns the open connection, if there is one.
     pub(super) fn conn(&self) -> Option<Arc<ForwardConn>> {
         self.state.borrow().clone().filter(|conn| !conn.is_closed())
+    }
+
+    /// Returns the open connection, waiting for one until `deadline`.
+    pub(super) async fn wait_for_conn(&self, deadline: Instant) -> Option<Arc<ForwardConn>> {
+        if let Some(conn) = self.conn() {
+            return Some(conn);
+        }
+        let mut state = self.state();
+        let up = state.wait_for(|conn| conn.as_ref().is_some_and(|conn| !conn.is_closed()));
+        let found = timeout_at(deadline, up).await.ok()?.ok()?;
+        found.clone()
     }
 
     /// Subscribes to changes of the connection state.

@@ -13,6 +13,7 @@ use proto_internal::raft::v1::{
     ForwardCall, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
     ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
 };
+use requests::methods::FILE_COPIES_METHOD;
 use requests::{StatsDetail, errors};
 use tokio::time::{Instant, timeout_at};
 
@@ -61,7 +62,12 @@ impl Forwarder {
         within: Duration,
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
-        let conn = self.wait_for_conn(node, Instant::now() + NODE_CONN_WAIT).await?;
+        let mut conn = self.wait_for_conn(node, Instant::now() + NODE_CONN_WAIT).await?;
+        if call.method.ends_with(FILE_COPIES_METHOD) {
+            // If the link for files is slow to connect, the call still has time for the other one.
+            let connected_by = Instant::now() + NODE_CONN_WAIT.min(within / 4);
+            conn = self.file_link(node).wait_for_conn(connected_by).await.unwrap_or(conn);
+        }
         let mut call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
             ..call

@@ -22,6 +22,10 @@ use types::ids::{CellId, ConversationId};
 use crate::errors::{internal, message_malformed};
 use crate::{field_limits, validate};
 
+/// The peer method that copies files between nodes. Its calls have a connection of their own, so
+/// that no chat message waits behind a file.
+pub const FILE_COPIES_METHOD: &str = "attachments.files";
+
 /// The place to which the edge forwards a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
