@@ -61,6 +61,10 @@ pub(crate) const ENDPOINT_METADATA_KEY: &str = "endpoint";
 /// Maximum size of a response in bytes. The largest is a report with many rows.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// The time that a refused write needs for another attempt: four round trips between distant sites.
+/// An attempt that the budget cuts short would turn the refusal into an unknown outcome.
+const WRITE_RETRY_TIME_MIN: Duration = Duration::from_secs(1);
+
 /// The name of the W3C Trace Context header.
 const TRACEPARENT: &str = "traceparent";
 /// The value of a `traceparent` header.
@@ -230,7 +234,7 @@ impl ClientCore {
             if let Some(outcome) = retry_state.attempt_error.take() {
                 return Err(retry_state.final_error(outcome));
             }
-            if retry_state.attempts_left == 0 || Instant::now() + delay >= retry_state.deadline {
+            if retry_state.attempts_left == 0 || !retry_state.has_time_after(delay) {
                 return Err(retry_state.exhausted_error());
             }
             sleep(delay).await;
@@ -385,6 +389,20 @@ impl RetryState {
         self.attempts_left = self.attempts_left.saturating_sub(1);
         let left = self.deadline.saturating_duration_since(Instant::now());
         left.min(self.policy.attempt_timeout)
+    }
+
+    /// Returns true if the budget leaves time for another attempt after `delay`.
+    fn has_time_after(&self, delay: Duration) -> bool {
+        let last_kind = self.last_error.as_ref().map(|error| error.kind);
+        let is_refused_write = self.policy.effect != CallEffect::Reads
+            && !self.outcome_unknown
+            && last_kind == Some(CallErrorKind::RetryLater);
+        let needed = if is_refused_write {
+            WRITE_RETRY_TIME_MIN.min(self.policy.budget / 4)
+        } else {
+            Duration::ZERO
+        };
+        Instant::now() + delay + needed < self.deadline
     }
 
     /// Returns true if the call may still be hedged to a second endpoint.

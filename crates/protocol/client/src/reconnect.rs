@@ -39,8 +39,7 @@ const OPENING_PROBE_AFTER: Duration = Duration::from_millis(500);
 /// How long the endpoint of an open stream may be silent, while a response is pending, before it is
 /// probed. If the probe gets no response, the client fails over after 1.75 s in total.
 ///
-/// Most nodes respond or report an interruption before the probe, because a node detects the loss
-/// of the leader's machine within 1.2 s. Keepalive takes up to 3.5 s.
+/// A node that is only waiting for a leader answers the probe. Keepalive takes up to 3.5 s.
 const PROBE_AFTER: Duration = Duration::from_millis(1_300);
 
 /// A stream that lasts less than this counts as short-lived. A leader change takes less time, even

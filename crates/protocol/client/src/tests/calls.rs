@@ -136,6 +136,17 @@ async fn retry_hint_is_honored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refused_write_is_not_retried_too_late_for_an_answer() {
+    let fake = FakeCluster::new(ALL);
+    let hint = crate::CALL_BUDGET_DEFAULT - Duration::from_millis(200);
+    let full = status("RESOURCE_EXHAUSTED", Some(hint), &[]);
+    fake.shared.lock().unwrap().statuses.push_back(full);
+    let error = fake.client(ALL).customer().send(message("hi")).await.unwrap_err();
+    assert_eq!(error.kind, CallErrorKind::RetryLater);
+    assert_eq!(fake.request_ids().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn spooled_message_is_delivered_elsewhere_or_reported_as_spooled() {
     let fake = FakeCluster::new(ALL);
     let spooled = status("SPOOLED", Some(Duration::from_secs(2)), &[("site", "sha")]);
