@@ -84,15 +84,15 @@ pub trait AuditLog: Send + Sync + 'static {
     /// The first poll queues the event, so dropping the future after that does not lose it.
     async fn record(&self, event: AuditEvent);
 
-    /// Returns false while [`Self::record`] would drop an event, because no cell takes the earlier ones.
-    fn has_room(&self) -> bool {
+    /// Returns false while a change by `principal` must be refused, because too many events wait for
+    /// a cell. They may be the principal's own, or those of all callers together.
+    fn has_room_for_change(&self, _principal: &str) -> bool {
         true
     }
 
-    /// Returns true while so many events of one principal wait for a cell that its calls must be
-    /// refused, to leave room for other callers.
-    fn is_over_share(&self, _principal: &str) -> bool {
-        false
+    /// Like [`Self::has_room_for_change`], but refuses earlier, to leave room for changes.
+    fn has_room_for_read(&self, _principal: &str) -> bool {
+        true
     }
 
     /// Encodes the event for `ForwardCall.attached_txn`, so that it commits together with the

@@ -491,7 +491,7 @@ impl AgentSessionView {
             OfferOutcome::Declined => Outcome::Declined,
             OfferOutcome::Expired => Outcome::Expired,
             OfferOutcome::Rescinded => Outcome::Rescinded,
-            OfferOutcome::Cancelled => Outcome::Cancelled,
+            OfferOutcome::Cancelled => Outcome::Canceled,
         };
         out.push(Response::OfferEnded(OfferEnded {
             offer_id: offer.to_string(),

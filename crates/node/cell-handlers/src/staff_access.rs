@@ -362,7 +362,7 @@ impl LeaderHandler {
         };
         // The log is gone only while the node shuts down.
         let log = slot.wait().await.upgrade().ok_or_else(|| not_leader(None))?;
-        if !log.has_room() {
+        if !log.has_room_for_read(&principal.label()) {
             return Err(audit_buffer_full());
         }
         let event = AuditEvent {

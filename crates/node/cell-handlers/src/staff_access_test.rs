@@ -25,6 +25,11 @@ impl AuditLog for Recorded {
     async fn record(&self, event: AuditEvent) {
         self.0.lock().unwrap().push(event);
     }
+
+    /// Each caller's share is one entry.
+    fn has_room_for_read(&self, principal: &str) -> bool {
+        self.0.lock().unwrap().iter().all(|event| event.principal != principal)
+    }
 }
 
 pub(super) fn agent(name: &str) -> Principal {
@@ -102,6 +107,8 @@ async fn only_reads_by_staff_who_do_not_handle_the_conversation_are_audited() {
     for caller in [agent("ana"), service, supervisor(&[], &[])] {
         assert_eq!(refusal(&node, &caller, transcript(&id)).await, None);
     }
+    let over_share = refusal(&node, &supervisor(&[], &[]), transcript(&id)).await;
+    assert_eq!(over_share, Some(ErrorReason::ResourceExhausted));
     let expected = AuditEvent {
         group: 1,
         principal: "user:mia".into(),

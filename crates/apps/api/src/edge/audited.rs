@@ -26,6 +26,7 @@ use super::request_types::split_fields;
 
 const AGENT_SERVICE: &str = "/antiphon.api.v1.AgentService/";
 const AUDIT_SERVICE: &str = "/antiphon.audit.v1.AuditService/";
+const BACKUP_SERVICE: &str = "/antiphon.backup.v1.BackupService/";
 const CLUSTER_SERVICE: &str = "/antiphon.api.v1.ClusterService/";
 /// The field that decides which cell stores an entry.
 const CONVERSATION_FIELD: &str = "conversation_id";
@@ -161,7 +162,7 @@ enum Policy {
     Change,
     /// Identical calls once per period. A call is refused while the log has no room.
     Read,
-    /// Like [`Self::Read`], for a write, which continues while the log has no room.
+    /// Like [`Self::Read`], for a write, which continues after reads are refused.
     Periodic,
     /// Like [`Self::Periodic`], and only the calls in the name of an agent or a customer.
     Delegated,
@@ -296,13 +297,14 @@ impl CallAudit {
 
     /// Returns true if a call must be refused for lack of room in the node's buffer.
     fn lacks_room(&self, path: &str, policy: Policy, principal: &str) -> bool {
-        // An operator needs these to find and end what has filled the buffer.
-        if path.starts_with(CLUSTER_SERVICE) || path.starts_with(AUDIT_SERVICE) {
+        // An operator needs these to find and end what has filled the buffer, and to save the data.
+        let for_operators = [CLUSTER_SERVICE, AUDIT_SERVICE, BACKUP_SERVICE];
+        if for_operators.iter().any(|service| path.starts_with(service)) {
             return false;
         }
         match policy {
-            Policy::Read => !self.log.has_room() || self.log.is_over_share(principal),
-            Policy::Change | Policy::Periodic => self.log.is_over_share(principal),
+            Policy::Read => !self.log.has_room_for_read(principal),
+            Policy::Change | Policy::Periodic => !self.log.has_room_for_change(principal),
             Policy::Atomic | Policy::Delegated | Policy::Refusals => false,
         }
     }

@@ -104,12 +104,12 @@ impl ports::AuditLog for FakeDeps {
         audited.push(event);
     }
 
-    fn has_room(&self) -> bool {
-        !self.is_audit_log_full.load(Ordering::Relaxed)
+    fn has_room_for_read(&self, principal: &str) -> bool {
+        self.has_room_for_change(principal) && !self.is_audit_log_full.load(Ordering::Relaxed)
     }
 
-    fn is_over_share(&self, principal: &str) -> bool {
-        *self.audit_flooder.lock().unwrap() == principal
+    fn has_room_for_change(&self, principal: &str) -> bool {
+        *self.audit_flooder.lock().unwrap() != principal
     }
 
     fn attachment(&self, event: &ports::AuditEvent) -> Vec<u8> {

@@ -2,7 +2,8 @@
 //!
 //! An entry stays queued, and in the file, until a cell has committed it. Nothing is ever evicted:
 //! a full queue drops the new entry. Refusals may use only a part of the queue, so they never take
-//! the place of other entries. One caller also has only a part, beyond which the edge refuses its calls.
+//! the place of other entries. The edge refuses calls before the queue is full, and those of one
+//! caller much earlier.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,8 +29,11 @@ use crate::stored::StoredEntry;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a stalled disk may delay the caller. The entry stays queued.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The part of the buffer that is left for the reads that have begun, and for changes.
-const ROOM_MARGIN_BYTES: u64 = PENDING_BYTES_MAX / 16;
+/// The size of the buffer from which reads are refused. The rest is for changes.
+const READS_BYTES_MAX: u64 = PENDING_BYTES_MAX - PENDING_BYTES_MAX / 16;
+/// The size of the buffer from which changes are refused. The rest is for the calls that have begun,
+/// and for those that are never refused, such as sign-ins.
+const CHANGES_BYTES_MAX: u64 = PENDING_BYTES_MAX - PENDING_BYTES_MAX / 32;
 /// The part of the buffer that one caller may fill.
 const SHARE_BYTES: u64 = PENDING_BYTES_MAX / 4;
 /// How often the number of suppressed refusals is recorded.
@@ -60,6 +64,12 @@ struct Pending {
 }
 
 impl Pending {
+    /// Returns true if `principal` is within its share, and all entries are within `bytes_max`.
+    fn has_room(&self, principal: &str, bytes_max: u64) -> bool {
+        let own_bytes = self.bytes_by_principal.get(principal).copied().unwrap_or_default();
+        own_bytes < SHARE_BYTES && self.bytes <= bytes_max
+    }
+
     fn push(&mut self, entry: StoredEntry) -> u64 {
         self.last_sequence += 1;
         let bytes = buffer::frame_bytes(&entry);
@@ -115,13 +125,12 @@ impl AuditLog for Log {
         drop(timeout(WRITE_TIMEOUT, durable).await);
     }
 
-    fn has_room(&self) -> bool {
-        self.pending.lock().bytes + ROOM_MARGIN_BYTES <= PENDING_BYTES_MAX
+    fn has_room_for_change(&self, principal: &str) -> bool {
+        self.pending.lock().has_room(principal, CHANGES_BYTES_MAX)
     }
 
-    fn is_over_share(&self, principal: &str) -> bool {
-        let pending = self.pending.lock();
-        pending.bytes_by_principal.get(principal).is_some_and(|bytes| *bytes >= SHARE_BYTES)
+    fn has_room_for_read(&self, principal: &str) -> bool {
+        self.pending.lock().has_room(principal, READS_BYTES_MAX)
     }
 
     fn attachment(&self, event: &AuditEvent) -> Vec<u8> {

@@ -14,7 +14,7 @@ use telemetry::metrics::Registry;
 use tokio::time::{Instant, sleep};
 
 use crate::admission::{POLLING_PERIOD, REFUSAL_BURST};
-use crate::buffer::FILE;
+use crate::buffer::{FILE, PENDING_BYTES_MAX};
 use crate::entry::{EntryFactory, TEXT_BYTES_MAX};
 use crate::list::list;
 use crate::log::{Log, SUMMARY_ACTION, SUMMARY_INTERVAL};
@@ -270,21 +270,34 @@ async fn reads_that_differ_only_beyond_what_an_entry_stores_are_repeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_caller_reaches_their_share_before_the_buffer_is_full() {
+async fn callers_are_refused_alone_and_together_before_an_entry_is_dropped() {
     let (context, stores) = node().await;
     stores.groups[1].set_quorum(false);
     let (log, _running) = start(&context).await;
     let details = vec![("queue".to_owned(), "x".repeat(TEXT_BYTES_MAX)); 12];
     let change = AuditEvent { details, ..event(1, "AssistService.SuggestReply", "c1-7") };
-    while !log.is_over_share("user:mia") {
-        log.record(change.clone()).now_or_never();
-        assert!(log.has_room());
+    let flood = |principal: &str| {
+        let change = AuditEvent { principal: principal.to_owned(), ..change.clone() };
+        for _ in 0..PENDING_BYTES_MAX / TEXT_BYTES_MAX as u64 {
+            if !log.has_room_for_change(principal) {
+                return;
+            }
+            log.record(change.clone()).now_or_never();
+        }
+        panic!("{principal} is never refused");
+    };
+    flood("user:mia");
+    assert!(!log.has_room_for_read("user:mia"));
+    assert!(log.has_room_for_read("user:ana"));
+
+    for principal in ["key:a", "key:b", "key:c"] {
+        flood(principal);
     }
-    assert!(!log.is_over_share("user:ana"));
+    assert!(!log.has_room_for_change("user:ana"));
 
     stores.groups[1].set_quorum(true);
     sleep(FLUSHED).await;
-    assert!(!log.is_over_share("user:mia"));
+    assert!(log.has_room_for_read("user:mia"));
 }
 
 #[tokio::test(start_paused = true)]
