@@ -17,6 +17,7 @@ use cells::group_markers::remove_marker;
 use cells::members::member;
 use config::Config;
 use control_state::{CONTROL_GROUP, CONTROL_NAME};
+use keyring::{Key, KeyId, Keyring};
 use platform::Env;
 use raft::{Member, force_new_cluster};
 use storage::{DataDir, DataDirError, GroupId, SnapshotStore, Wal, WalOpenError};
@@ -31,6 +32,8 @@ use crate::{certificates, cluster_key, wal_options};
 
 /// The file that marks a data directory from which a cluster was recovered.
 pub(crate) const RECOVERED_FILE: &str = "recovered";
+/// The kind of the control group's records that name the cluster keys that a rotation has replaced.
+const SUPERSEDED_KEY_KIND: &str = "superseded_key";
 
 /// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +67,9 @@ pub struct Survivor {
     pub plan: RecoveryPlan,
     /// The records of the cells that it would keep. They name the files that the cluster needs.
     pub records: BTreeMap<u32, records::Records>,
+    /// True if the node knows of a cluster key that it never received. What that key has encrypted
+    /// is lost.
+    pub lacks_key: bool,
 }
 
 /// The result of a recovery: a new single-node cluster.
@@ -140,7 +146,9 @@ pub async fn plan_recovery(
     let states = report.cells.iter().map(|cell| cell.state());
     let kept = states.filter(|state| surviving.contains(&state.meta().cell));
     let records = kept.map(|state| (state.meta().cell.0, state.records().clone())).collect();
-    Ok(Survivor { plan: verified.to_plan(), records })
+    let keyring = cluster_key::load(env, &dir).await?;
+    let lacks_key = keyring.export(required_key(&keyring, verified.records)).is_none();
+    Ok(Survivor { plan: verified.to_plan(), records, lacks_key })
 }
 
 /// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.
@@ -185,6 +193,7 @@ async fn begin_era(
         let message = "the last entries were not committed; run the recovery again";
         return Err(std::io::Error::other(message).into());
     }
+    activate_required_key(env, dir, verified.records).await?;
     let cells = Vec::from_iter(verified.surviving_cells());
     let times = report.groups.iter().map(|group| group.last_wall_ms);
     let data_wall_ms = times.max().unwrap_or_default();
@@ -216,6 +225,40 @@ async fn begin_era(
     let written = write.await;
     writer.wal.close().await;
     written
+}
+
+/// Returns the ID of the key that must be active: the first that is neither retired nor replaced.
+fn required_key(keyring: &Keyring, control: &records::Records) -> KeyId {
+    let record_of = |id: KeyId| records::Key::new(SUPERSEDED_KEY_KIND, &id.to_string());
+    let mut id = keyring.active().max(keyring.oldest_accepted());
+    while control.get(&record_of(id)).is_some() {
+        id += 1;
+    }
+    id
+}
+
+/// Completes a rotation that this node has only heard of. No member is left to send the key, so a
+/// new one takes its place. Otherwise the node could sign no token and store no secret.
+async fn activate_required_key(
+    env: &Env,
+    dir: &Path,
+    control: &records::Records,
+) -> std::io::Result<()> {
+    let (keyring, authority) = certificates::load_authority(env, dir).await?;
+    let id = required_key(&keyring, control);
+    if id == keyring.active() {
+        return Ok(());
+    }
+    if keyring.export(id).is_none() {
+        let mut key = Key::default();
+        env.random.fill(&mut key);
+        keyring.insert(id, key);
+        // The key must be on disk before it encrypts the CA's key.
+        cluster_key::save(env, dir, &keyring).await?;
+    }
+    keyring.activate(id).map_err(std::io::Error::other)?;
+    certificates::save_authority(env, dir, &keyring, &authority).await?;
+    cluster_key::save(env, dir, &keyring).await
 }
 
 /// Writes the new identity and the log entries that make this node the only member. Returns the new
@@ -265,6 +308,8 @@ struct VerifiedDirectory<'a> {
     name: String,
     node: NodeId,
     state: &'a ControlState,
+    /// The control group's records.
+    records: &'a records::Records,
     groups: &'a [VerifyReport],
     /// The cells in which this node has no voter and no copy.
     lost: BTreeSet<CellId>,
@@ -292,8 +337,14 @@ impl<'a> VerifiedDirectory<'a> {
         if lost.len() == state.cells.len() {
             return Err(RecoverError::NoCell);
         }
-        let verified =
-            Self { name: identity.node_name.clone(), node, state, groups: &report.groups, lost };
+        let verified = Self {
+            name: identity.node_name.clone(),
+            node,
+            state,
+            records: control.records(),
+            groups: &report.groups,
+            lost,
+        };
         let broken =
             verified.surviving_groups().find_map(|found| Some((found, found.violation.as_ref()?)));
         match broken {

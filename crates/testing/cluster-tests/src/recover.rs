@@ -1,9 +1,10 @@
 //! Tests of disaster recovery after a cluster has permanently lost the majority of its sites.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use bootstrap::NodeError;
+use bootstrap::{NodeError, cluster_key};
+use cluster_keys::v1::RotateKeyRequest;
 use config::Config;
 use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
@@ -77,9 +78,20 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     conversation.send("is anyone there?").await.unwrap();
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, &dev.nodes()[0], is_healthy).await;
+    // The survivor has the record of a retirement, but has never received the new key.
+    let dir = Path::new("/cluster/sha");
+    let old_keys = cluster_key::load(&env, dir).await.unwrap();
+    let old_ca_key = storage::files::read(&env, &dir.join("ca.key")).await.unwrap().unwrap();
+    let rotate = RotateKeyRequest { retire_old_keys: true, ..RotateKeyRequest::default() };
+    customers.call(rotate).await.unwrap();
     dev.shutdown().await;
+    let survivor = config(&options(), 0);
+    assert!(!plan_recovery(&survivor, &env, &[]).await.unwrap().lacks_key);
+    cluster_key::save(&env, dir, &old_keys).await.unwrap();
+    storage::files::write(&env, dir, "ca.key", old_ca_key).await.unwrap();
+    assert!(plan_recovery(&survivor, &env, &[]).await.unwrap().lacks_key);
 
-    let left = recover(&config(&options(), 0), &env, &[]).await.unwrap();
+    let left = recover(&survivor, &env, &[]).await.unwrap();
     assert_eq!(left.plan.node, "sha-n1");
     assert_eq!(left.plan.groups.len(), 1 + SITES.len());
     assert!(left.plan.lost_cells.is_empty());

@@ -91,6 +91,11 @@ impl Plan {
         let survivor = survivor.map_err(|error| refused(&error))?;
         let missing = MissingFiles::of_survivor(env, data_dir, &survivor).await?;
         show(&survivor.plan, env.clock.now_ms());
+        if survivor.lacks_key {
+            eprintln!(
+                "warning: this node lacks the latest cluster key, so stored secrets are lost"
+            );
+        }
         outln!("files that {} lacks: {}", survivor.plan.node, missing.count());
         let mut plan = Self { lost_files: missing.count(), missing, backup: None };
         if !args.backup.sources.from.is_empty() {
