@@ -1,5 +1,6 @@
 //! Tests that move a help desk's history into a real cluster, out of it, and into another one.
 
+use auth::v1::{SecretPurpose, SetSecretRequest};
 use bytes::Bytes;
 use client::Client;
 use customers::v1::{EraseCustomerRequest, GetCustomerRequest, IdentityKey};
@@ -135,7 +136,15 @@ async fn export_of_an_imported_export_is_the_same() {
     let addresses = dev.api_addresses();
     let admins = Vec::from_iter(addresses.chunks(1).map(|address| client_of(&env, address)));
     let file = history(clock.now_ms());
+    let secret = SetSecretRequest {
+        name: "bucket-key".to_owned(),
+        value: "hunter2".to_owned(),
+        purpose: SecretPurpose::Backup.into(),
+        ..SetSecretRequest::default()
+    };
+    admins[0].call(secret).await.unwrap();
     let empty = export(&admins[0]).await;
+    assert!(!empty.contains("bucket-key") && !empty.contains("hunter2"), "{empty}");
 
     // One staff user, two customers and threads, four messages, three files, a reply and an article.
     let everything = [1, 2, 2, 4, 3, 1, 1];
@@ -185,9 +194,13 @@ async fn adds_missing_queues(admins: &[Client], now_ms: u64) {
     let mut item = thread("queued", "dora@example.com", now_ms);
     item["thread"]["queue"] = json!("old-queue");
     let file = format!("{header}\n{item}\n{{\"end\":true}}\n");
+    let private = file.replace(r#""queues":"#, r#""private_queues":["old-queue"],"queues":"#);
     for dry_run in [true, false] {
         let done = import(admins, &file, dry_run).await;
         assert_eq!(done.state(), ImportState::Done, "{}", done.problem);
+        // After the dry run the queue is missing, and after the real one it is public.
+        let stopped = import(admins, &private, dry_run).await;
+        assert!(stopped.problem.contains("old-queue was private"), "{}", stopped.problem);
         let after = export(&admins[0]).await;
         assert_eq!(after.contains("old-queue"), !dry_run);
         assert_eq!(after.contains(r#""queue":"old-queue""#), !dry_run);

@@ -26,7 +26,9 @@ impl Service {
     pub(crate) fn header(&self, excluded: &BTreeSet<String>) -> Result<Header, Refusal> {
         let config = self.context.routing_config()?;
         let queues = config.queues.keys().map(|id| id.to_string()).collect();
-        let mut header = Header { queues, ..Header::default() };
+        let private = config.queues.iter().filter(|(_, queue)| queue.staff.private);
+        let private_queues = private.map(|(id, _)| id.to_string()).collect();
+        let mut header = Header { queues, private_queues, ..Header::default() };
         for (id, account) in &config.channel_accounts {
             header.accounts.push(Account {
                 id: id.to_string(),
@@ -63,12 +65,24 @@ impl Service {
         self.is_configured(&format!("queue/{id}"))
     }
 
+    fn has_private_queue(&self, id: &str) -> bool {
+        let Some(config) = self.context.cluster.routing_config() else { return false };
+        queue_config(&config, id).is_some_and(|queue| queue.staff.private)
+    }
+
     /// Adds the accounts, the queues and the names that an export lists and the cluster lacks. A dry
     /// run gets an existing account to count with instead.
     ///
     /// # Errors
-    /// Returns `NOT_ALLOWED` if the accounts or the queues cannot be added.
+    /// Returns `NOT_ALLOWED` if the accounts or the queues cannot be added, or if a private queue is
+    /// not private here.
     pub(crate) async fn adopt(&self, header: Header, import: &mut Import) -> Result<(), Refusal> {
+        if let Some(id) = header.private_queues.iter().find(|id| !self.has_private_queue(id)) {
+            return Err(not_allowed(format!(
+                "the queue {id} was private; make it a private queue here, with the members who \
+                 may see its tickets"
+            )));
+        }
         let mut accounts = header.accounts;
         accounts.retain(|account| import.account.is_empty() && !self.has_account(&account.id));
         let mut queues = header.queues;

@@ -36,6 +36,8 @@ pub(crate) struct Header {
     pub(crate) accounts: Vec<Account>,
     /// The IDs of the queues.
     pub(crate) queues: Vec<String>,
+    /// The IDs of those queues that are private.
+    pub(crate) private_queues: Vec<String>,
     /// The names of queues and accounts, by keys such as `queue/refunds`.
     pub(crate) names: BTreeMap<String, String>,
 }
@@ -44,9 +46,12 @@ impl Header {
     pub(crate) fn to_line(&self) -> String {
         let accounts = json!(self.accounts);
         let queues = json!(self.queues);
+        let private = json!(self.private_queues);
         let names = json!(self.names);
-        let lists = format!("\"accounts\":{accounts},\"queues\":{queues},\"names\":{names}");
-        format!("{{\"antiphon_export\":1,{lists}}}\n")
+        format!(
+            "{{\"antiphon_export\":1,\"accounts\":{accounts},\"queues\":{queues},\
+             \"private_queues\":{private},\"names\":{names}}}\n"
+        )
     }
 
     /// Reads the start of a file. Returns `None` unless that has a complete and valid first line.
@@ -169,6 +174,7 @@ mod tests {
         let header = Header {
             accounts: vec![Account { id: "email".to_owned(), ..Account::default() }],
             queues: vec!["refunds".to_owned()],
+            private_queues: vec!["refunds".to_owned()],
             names: [("queue/refunds".to_owned(), "退款".to_owned())].into(),
         };
         let file = header.to_line() + REPLY;

@@ -226,6 +226,19 @@ async fn export_respects_the_residency_of_a_removed_account() {
 }
 
 #[tokio::test]
+async fn export_names_the_private_queues() {
+    let node = TestNode::new(platform::memory::env(1), config::Config::default());
+    node.set_routing(SAMPLE_ROUTING);
+    node.edit_routing(|routing| {
+        for (id, queue) in &mut routing.queues {
+            queue.staff.private = id.as_str() == "city-zh";
+        }
+    });
+    let header = restarted(&node.context).header(&BTreeSet::new()).unwrap();
+    assert_eq!(header.private_queues, ["city-zh"]);
+}
+
+#[tokio::test]
 async fn customers_of_messengers_get_the_addresses_that_the_adapters_report() {
     let conversation = |id: u64, channel: &str, source_id: &str| {
         let sender = json!({"id": 1, "email": "ann@example.com", "phone_number": "+4915112345678"});
