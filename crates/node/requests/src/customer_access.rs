@@ -181,7 +181,8 @@ mod tests {
     #[test]
     fn visitor_cannot_choose_identity_or_routing() {
         let own = visitor(false);
-        for field in ["account", "customer", "attributes", "queue", "thread", "synthetic"] {
+        for field in ["account", "customer", "attributes", "queue", "thread", "agent", "synthetic"]
+        {
             let mut request = OpenRequest::default();
             match field {
                 "account" => request.account = "mail".into(),
@@ -189,6 +190,7 @@ mod tests {
                 "attributes" => request.attributes = gold(),
                 "queue" => request.queue = "vip".into(),
                 "thread" => request.thread = "mail:1".into(),
+                "agent" => request.agent = "mia".into(),
                 _ => request.synthetic = true,
             }
             assert!(CustomerAccess::Any.bind_open(request.clone()).is_ok());

@@ -35,7 +35,7 @@ impl Service {
     /// Refuses an account on which an API key can write as any customer.
     pub(crate) fn require_genuine_senders(&self, account: &str) -> Result<(), Refusal> {
         let channel = self.context.links.channels.get()?.info(account);
-        if channel.is_some_and(|channel| channel.has_forgeable_webhooks) {
+        if channel.is_some_and(|channel| channel.has_forgeable_senders) {
             return Err(not_allowed(format!(
                 "an API key can forge the senders of {account}; an admin must enter its secrets again"
             )));
@@ -187,13 +187,21 @@ impl Service {
     }
 
     /// Refuses to put a hidden identity in a profile, through which the caller would then see it.
+    /// Also refuses an identity of a hidden profile, whose ID `ALREADY_EXISTS` would name.
     pub(crate) async fn check_claim(
         &self,
         caller: &Principal,
         identities: &[Address],
     ) -> Result<(), Refusal> {
+        if sees_everything(caller) {
+            return Ok(());
+        }
         for identity in identities {
             if self.is_hidden(caller, identity).await? {
+                return Err(outside_scope());
+            }
+            let owner = self.lookup(identity).await?.profile;
+            if owner.is_some() && self.if_visible(caller, owner).await?.is_none() {
                 return Err(outside_scope());
             }
         }

@@ -15,7 +15,7 @@ use records::{Query, Record};
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
 use requests::normalize;
-use service_kit::{Cursors, Entity as _, Order, Returned, Scan, Stored, principal};
+use service_kit::{Cursors, Entity as _, Order, Returned, Scan, Stored, is_east_asian, principal};
 use text::{simplified, unaccented};
 use tokio::time::timeout;
 
@@ -49,11 +49,6 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::SearchCustomersRequest => search(service, request, call).await,
 });
 
-/// Returns true for the scripts whose names have no spaces: Chinese, Japanese and Korean.
-fn is_unspaced(character: char) -> bool {
-    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
-}
-
 fn fold(text: &str) -> String {
     normalize::tag(text).to_lowercase()
 }
@@ -80,7 +75,7 @@ fn spelling_keys(word: &str) -> BTreeSet<String> {
             vec![umlaut.map_or_else(|| next.to_string(), |umlaut| umlaut[1].to_owned())];
         rest = &rest[forms[0].len()..];
         forms.extend(umlaut.map(|umlaut| umlaut[0].to_owned()));
-        if is_unspaced(next) {
+        if is_east_asian(next) {
             forms.extend(TRADITIONAL.get(&next).into_iter().flatten().map(char::to_string));
         }
         if spellings.len() * forms.len() > SPELLINGS_MAX {
@@ -101,7 +96,7 @@ fn words(profile: &Profile) -> Vec<String> {
         // A new word starts after a hyphen or an apostrophe, and at each Chinese character.
         let mut starts_word = true;
         for (at, character) in word.char_indices() {
-            if starts_word || is_unspaced(character) {
+            if starts_word || is_east_asian(character) {
                 words.push(word[at..].to_owned());
             }
             starts_word = !character.is_alphanumeric();

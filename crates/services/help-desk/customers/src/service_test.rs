@@ -45,7 +45,7 @@ impl Channels for Others {
         }
         Some(ChannelInfo {
             is_email: account.starts_with("mail"),
-            has_forgeable_webhooks: *self.1.lock(),
+            has_forgeable_senders: *self.1.lock(),
             authenticates_senders: *self.3.lock(),
             ..ChannelInfo::default()
         })
@@ -476,7 +476,7 @@ async fn person_who_writes_from_a_claimed_identity_gets_their_own_profile_and_is
 #[tokio::test(start_paused = true)]
 async fn customer_with_only_hidden_requests_is_not_found_listed_or_claimed() {
     let fixture = Fixture::new();
-    fixture.import("name,identity.web-de\nBob,bob\n").await;
+    fixture.import("name,identity.web-de,identity.app-us\nBob,bob,silent\n").await;
     let customer_id = fixture.id_of("web-de:bob").await;
     let get = GetCustomerRequest { customer_id: customer_id.clone(), ..Default::default() };
     let refused = fixture.call_as(Role::Agent, get).await.unwrap_err();
@@ -486,8 +486,11 @@ async fn customer_with_only_hidden_requests_is_not_found_listed_or_claimed() {
     let listed = fixture.call_as(Role::Agent, SearchCustomersRequest::default()).await;
     assert!(listed.unwrap().customers.is_empty());
     let own = fixture.id_of("c1-3").await;
-    let claimed = fixture.add(Role::Agent, &own, identity("web-de:zoe", false)).await;
-    assert_eq!(claimed, Err(ErrorReason::PermissionDenied));
+    // The second has no request, but `ALREADY_EXISTS` would name its hidden profile.
+    for address in ["web-de:zoe", "app-us:silent"] {
+        let claimed = fixture.add(Role::Agent, &own, identity(address, false)).await;
+        assert_eq!(claimed, Err(ErrorReason::PermissionDenied), "{address}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -80,6 +80,7 @@ impl PersonalData for Surveys {
             let redact = |survey: &mut Survey| redaction.mask(&mut survey.comment);
             if subject.conversation_ids.contains(&survey.id)
                 || redaction.ticket_ids.contains(&survey.id)
+                || redaction.ticket_ids.contains(&survey.follow_up_ticket_id)
             {
                 store.amend(cell, &survey.id(), redact).await?;
             }

@@ -46,7 +46,7 @@ impl<'a> Selection<'a> {
         filter: Option<&v1::SurveyFilter>,
         call: &'a ForwardCall,
     ) -> Result<Self, Refusal> {
-        let filter = filter.cloned().unwrap_or_default();
+        let mut filter = filter.cloned().unwrap_or_default();
         let mut cells = service.context.store.cells();
         // An answer follows the start, so the latest answers can come first if the period has no end.
         let has_end = (1..=WALL_MS_MAX).contains(&filter.to_wall_ms);
@@ -65,6 +65,7 @@ impl<'a> Selection<'a> {
             // The range includes the surveys of a ticket's earlier resolutions.
             let end = format!("{id}#{}", char::MAX);
             scan = Scan { order: Order::Id, end, ..Scan::index_key(Survey::KIND, &id) };
+            filter.survey_id = id;
         }
         Ok(Self {
             service,
@@ -174,10 +175,7 @@ async fn list(
 
 /// Returns the ID of the conversation or the ticket that a survey is about. A sample has neither.
 fn request_of(survey: &Survey) -> &str {
-    if survey.is_sample() {
-        return "";
-    }
-    survey.id.split_once('#').map_or(survey.id.as_str(), |(ticket_id, _)| ticket_id)
+    if survey.is_sample() { "" } else { &survey.id }
 }
 
 async fn summarize(
@@ -185,7 +183,11 @@ async fn summarize(
     request: &v1::SummarizeSurveysRequest,
     call: &ForwardCall,
 ) -> Result<v1::SummarizeSurveysResponse, Refusal> {
-    let selection = Selection::new(service, request.filter.as_ref(), call)?;
+    let mut selection = Selection::new(service, request.filter.as_ref(), call)?;
+    // A total counts private tickets, as the reports do, but must not be narrowed to one of them.
+    if service.context.has_private_ticket(selection.caller, &selection.filter.survey_id).await? {
+        selection.cells.clear();
+    }
     let figures = |survey: Survey| (survey.scores(), survey.needs_follow_up);
     let read = |cell| selection.read(cell, String::new(), figures);
     let Answers { found, missing_cells, .. } = ask_groups(&selection.cells, read).await;

@@ -11,9 +11,11 @@ use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
+use service_kit::redaction::Secrets;
 use service_kit::testing::{FixedStaff, MemoryChannels, MemoryTickets};
 use service_kit::{
-    Address, ChannelInfo, DAY_MS, DataSubject, Event, NewTicket, TicketSummary, Transaction,
+    Address, ChannelInfo, ConversationPrivacy, DAY_MS, DataSubject, Event, NewTicket, Redaction,
+    TicketSummary, Transaction,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, provide};
 
@@ -370,8 +372,13 @@ async fn bad_answers_and_strangers_are_refused() {
     use ErrorReason::{FieldInvalid, NotAllowed, NotFound, ScoreOutOfRange};
     let fixture = Fixture::start();
     fixture.close("c1-1").await;
+    let mut probe = fixture.world.0.lock().conversations["c1-1"].clone();
+    "c1-3".clone_into(&mut probe.conversation_id);
+    probe.synthetic = true;
+    fixture.world.0.lock().conversations.insert("c1-3".to_owned(), probe);
     fixture.answer("c1-1", answers([3, 0], "Okay")).await.unwrap();
     for (id, given, reason) in [
+        ("c1-3", answers([1, 0], ""), NotFound),
         ("c1-1", answers([0, 6], ""), ScoreOutOfRange),
         ("c1-1", answers([0, 0], " \u{200b}"), FieldInvalid),
         ("c1-1", answers([0, 0], &"x".repeat(4_097)), FieldInvalid),
@@ -574,6 +581,78 @@ async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
     let summary = fixture.call(Some(sue), summarize()).await.unwrap();
     assert_eq!(summary.answered, 2);
     assert_eq!(summary.missing_cells, ["c2"]);
+}
+
+/// Says that every ticket has moved to a private queue.
+struct PrivateTickets;
+
+#[async_trait::async_trait]
+impl ConversationPrivacy for PrivateTickets {
+    async fn is_private_from(&self, _: &Principal, _: &str) -> Result<bool, Refusal> {
+        Ok(true)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn score_of_a_private_ticket_counts_only_in_totals() {
+    let fixture = Fixture::start();
+    let tickets: Arc<dyn ConversationPrivacy> = Arc::new(PrivateTickets);
+    fixture.context.links.conversation_privacy.set(&tickets);
+    fixture.edit_routing(|routing| {
+        let mut queues = routing.queues.iter_mut();
+        let (_, other) = queues.find(|(name, _)| name.as_str() == "city-zh").unwrap();
+        other.staff.private = true;
+    });
+    let mut writes = Transaction::default();
+    writes.put(&Survey {
+        id: TICKET.to_owned(),
+        score: 1,
+        queue: "help".to_owned(),
+        answered_wall_ms: 1,
+        ..Survey::default()
+    });
+    fixture.context.store.commit(1, writes).await.unwrap();
+
+    let sue = Principal { queues: vec!["help".to_owned()], ..STAFF.principal("sue") };
+    assert_eq!(fixture.list(sue.clone(), v1::ListSurveysRequest::default()).await.0, "");
+    for (id, answered) in [("", 1), (TICKET, 0)] {
+        let filter = Some(v1::SurveyFilter { survey_id: id.to_owned(), ..Default::default() });
+        let summary = fixture.call(Some(sue.clone()), v1::SummarizeSurveysRequest { filter }).await;
+        assert_eq!(summary.unwrap().answered, answered, "{id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn redaction_of_a_ticket_or_of_its_follow_up_reaches_the_comment() {
+    let fixture = Fixture::start();
+    let identity = Address { account: ACCOUNT.to_owned(), customer: "ann".to_owned() };
+    let mut writes = Transaction::default();
+    for (id, follow_up) in [("T1-40", ""), ("T1-50", "T1-41"), ("T1-60", "")] {
+        writes.put(&Survey {
+            id: id.to_owned(),
+            account: identity.account.clone(),
+            customer: identity.customer.clone(),
+            comment: "PIN 4711".to_owned(),
+            follow_up_ticket_id: follow_up.to_owned(),
+            ..Survey::default()
+        });
+    }
+    fixture.context.store.commit(1, writes).await.unwrap();
+
+    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject { identity, ..DataSubject::default() };
+    let redaction = Redaction {
+        secrets: Secrets::new(&["4711".to_owned()]),
+        ticket_ids: ["T1-40".to_owned(), "T1-41".to_owned()].into(),
+        ..Redaction::default()
+    };
+    data.redact(&subject, &redaction).await.unwrap();
+    let exported = data.export(&subject).await.unwrap();
+    assert_eq!(exported.len(), 3);
+    for (_, survey) in exported {
+        let expected = if survey["surveyId"] == "T1-60" { "PIN 4711" } else { "PIN ███" };
+        assert_eq!(survey["comment"], expected, "{survey}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
