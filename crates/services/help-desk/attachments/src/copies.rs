@@ -21,7 +21,7 @@ use crate::stored::peer_request::Operation;
 use crate::stored::{Blobs, File, PeerRequest, ReadChunk, WriteChunk};
 use crate::{Attachments, LINK_BYTES_PER_S_MIN};
 
-pub(crate) const METHOD: &str = "attachments.files";
+pub(crate) const METHOD: &str = requests::methods::FILE_COPIES_METHOD;
 /// The number of copies of each file.
 const COPIES: usize = 2;
 /// The timeout of a call while no chunks are in flight.

@@ -99,7 +99,7 @@ pub(crate) struct LocalFiles {
     finished_bytes: AtomicU64,
     /// True once every directory has been counted.
     is_counted: AtomicBool,
-    /// The names of the unfinished files, with the time at which each was found or last grew.
+    /// The names of the unfinished files, with the time at which each counts as abandoned.
     transfers: Mutex<BTreeMap<String, Instant>>,
     /// The files that did not match their hash when they were last read. They count as missing.
     damaged: Mutex<BTreeSet<String>>,
@@ -270,6 +270,7 @@ impl LocalFiles {
         let (finished, unfinished, bytes) = self.env.compute.run(sort_out).await;
         self.change_total(&mut totals, &dir, |_| bytes);
         for name in unfinished {
+            // A file that this process is not writing is left from before a restart.
             self.transfers.lock().entry(name).or_insert_with(Instant::now);
         }
         Ok(finished)
@@ -309,8 +310,8 @@ impl LocalFiles {
         }
         let file = disk.open(&path, options(create)).await?;
         file.write_at(chunk.offset, chunk.data).await?;
-        if let Some(since) = self.transfers.lock().get_mut(name) {
-            *since = Instant::now();
+        if let Some(abandoned_at) = self.transfers.lock().get_mut(name) {
+            *abandoned_at = Instant::now() + TRANSFER_AGE_MAX;
         }
         if end < size {
             return Ok(());
@@ -351,7 +352,7 @@ impl LocalFiles {
                 "the last fifth of the quota for files is for staff and signed-in customers",
             );
         }
-        self.transfers.lock().insert(name.to_owned(), Instant::now());
+        self.transfers.lock().insert(name.to_owned(), Instant::now() + TRANSFER_AGE_MAX);
         Ok(())
     }
 
@@ -420,7 +421,7 @@ impl LocalFiles {
     /// Deletes the remains of transfers that did not finish.
     pub(crate) async fn remove_unfinished(&self) -> io::Result<()> {
         let stale: Vec<String> = (self.transfers.lock().iter())
-            .filter(|(_, since)| since.elapsed() >= TRANSFER_AGE_MAX)
+            .filter(|(_, abandoned_at)| **abandoned_at <= Instant::now())
             .map(|(name, _)| name.clone())
             .collect();
         for name in stale {
@@ -488,8 +489,10 @@ mod tests {
         assert_eq!(restarted.used_bytes(), 4 * FILE_BYTES_MIN);
         assert_eq!(restarted.quota_bytes(0) >> 30, 815);
         assert_eq!(restarted.unsharded_blobs().await.unwrap(), ["1-0-0-1"]);
-        tokio::time::sleep(TRANSFER_AGE_MAX).await;
-        restarted.remove_unfinished().await.unwrap();
+        // A purge does not wait for a transfer that the restart has ended.
+        let purging_at = Instant::now();
+        restarted.wait_for_transfers().await.unwrap();
+        assert!(purging_at.elapsed() < TRANSFER_POLL_INTERVAL);
         restarted.remove("2-cd-0-0-1").await.unwrap();
         restarted.remove("2-cd-0-0-1").await.unwrap();
         assert_eq!(restarted.used_bytes(), 2 * FILE_BYTES_MIN);

@@ -244,7 +244,7 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
+async fn markup_is_served_as_inert_text_to_its_owner_until_their_erasure() {
     let cluster = Cluster::start();
     let stored = cluster.upload("ann", "页.html", b"<script>").await;
     assert_eq!(stored["name"], "页.html");
@@ -268,6 +268,13 @@ async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
     let disposition = "attachment; filename*=UTF-8''%E9%A1%B5.html";
     assert_eq!(headers["content-disposition"], disposition);
     assert_eq!(cluster.http("PUT", &found.path, b"").await.status(), 403);
+
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
+    cluster.nodes[0].erase(&subject).await.unwrap();
+    assert_eq!(cluster.http("GET", &found.path, b"").await.status(), 404);
+    cluster.clock.advance_ms(600_000);
+    let late = cluster.http("GET", &found.path, b"").await;
+    assert_eq!(late.headers()["antiphon-reason"], "TOKEN_EXPIRED");
 }
 
 #[tokio::test(start_paused = true)]
