@@ -70,6 +70,8 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     node.ensure_prints(search, &[&id]).await?;
     let transcript = ["Wo ist mein Paket? 包裹在哪里？", "Hier ist der Beleg."];
     node.ensure_prints(&format!("conversation show {id}"), &transcript).await?;
+    let ticket = format!("api GetTicket conversation_id={id} --columns text");
+    node.ensure_prints(&ticket, &["Hier ist der Beleg."]).await?;
     node.ensure_prints(&format!("api GetAnnotations conversation_id={id}"), &["delivery"]).await?;
     let file = saved(machine, "attachment-id")?;
     node.succeed(&format!("conversation attachment download {id} {file} receipt.txt")).await?;

@@ -8,8 +8,6 @@ cd "$(dirname "$0")/../../.."
 . .ci/common.sh
 
 golden=tests/data/golden
-tests/console/node_modules/@bufbuild/buf-linux-x64/bin/buf build --exclude-source-info \
-    --exclude-path proto/public/antiphon/voice --exclude-path proto/internal/antiphon/voice \
-    --output "$golden/schemas.binpb.gz"
-rm -f "$golden"/records/*.txt
+python3 .ci/breaking.py "$buf" --freeze
+rm -f "$golden"/records/*.txt "$golden/event-types.txt"
 UPDATE_GOLDEN=1 with_clippy cargo test --workspace --lib --locked --quiet golden_records_test

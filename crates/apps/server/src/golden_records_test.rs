@@ -149,3 +149,16 @@ fn every_record_kind_matches_its_golden_file() {
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "a release sets UPDATE_GOLDEN to renew the file")]
+fn released_event_types_still_exist() {
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/golden/event-types.txt");
+    if !path.exists() && std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(&path, webhooks::EVENT_TYPES.join("\n") + "\n").unwrap();
+    }
+    for released in fs::read_to_string(&path).unwrap().lines() {
+        assert!(webhooks::EVENT_TYPES.contains(&released), "{released} was removed or renamed");
+    }
+}

@@ -217,3 +217,44 @@ impl Value {
         }
     }
 }
+
+/// Tables on disk have these bytes, so a change needs a new machine version.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_a_record_keep_their_stored_form() {
+        let record = Record {
+            revision: 7,
+            index_keys: Box::new(["open".into(), REVISION_INDEX.into()]),
+            due_at_ms: 8,
+            expires_at_ms: 9,
+            conversation: Some("c".into()),
+            ..Record::new(Key::new("kind", "id"), b"v".to_vec())
+        };
+        assert_eq!(record_key(&record.key), b"rkind\0id");
+        let pointers: [&[u8]; 4] = [
+            b"ikind\0@revision/0000000000000007\0id",
+            b"ikind\0open\0id",
+            b"tkind\0\0\0\0\0\0\0\0\x08id",
+            b"xkind\0\0\0\0\0\0\0\0\x09id",
+        ];
+        assert_eq!(pointer_keys(&record), pointers);
+        let stored = b"\x08\x07\x12\x01v\x1a\x04open\x1a\x09@revision\x20\x08\x28\x09\x32\x01c";
+        assert_eq!(Value::Record(Arc::new(record)).encode(), stored);
+    }
+
+    #[test]
+    fn row_of_an_event_keeps_its_stored_form() {
+        let event = Event {
+            kind: "k".to_owned(),
+            subject: "s".to_owned(),
+            principal: "p".to_owned(),
+            data: vec![("n".to_owned(), "v".to_owned())],
+        };
+        assert_eq!(event_key(3), b"e\0\0\0\0\0\0\0\x03");
+        let row = Value::Event(Arc::new(FeedEvent { sequence: 3, wall_ms: 4, event }));
+        assert_eq!(row.encode(), b"\x08\x04\x12\x01k\x1a\x01s\x22\x01p\x2a\x01n\x32\x01v");
+    }
+}

@@ -53,7 +53,7 @@ impl Channels for Service {
             provider_account: own_name.cloned().unwrap_or_default(),
             is_email: self.is_mailbox(account),
             authenticates_senders: self.authenticates_senders(account),
-            has_forgeable_webhooks: self.has_forgeable_webhooks(account),
+            has_forgeable_senders: self.has_forgeable_senders(account),
             display_name: self.display_name(account),
             public_address: settings.public_address_or_own(),
             aliases: settings.aliases,

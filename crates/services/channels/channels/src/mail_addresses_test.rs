@@ -39,6 +39,16 @@ async fn two_mailboxes() -> Fixture {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_from_long_before_the_connection_is_not_acknowledged() {
+    let node = Fixture::start().await;
+    for (sender, age_ms, expected) in [(ANN, 2 * HOUR_MS, false), (BOB, HOUR_MS / 2, true)] {
+        let received_ms = node.context.now_ms() - age_ms;
+        let old = with(mail(sender, sender, sender), |mail| mail.received_ms = received_ms);
+        assert_eq!(is_acknowledged(&node, old).await, expected, "{sender}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_leaves_only_from_a_listed_alias_and_never_goes_to_one() {
     let node = Fixture::start().await;
     node.configure(MAIL, |settings| settings.aliases = vec![BILLING.to_owned()]).await;

@@ -7,11 +7,14 @@ use channel_adapter::{
     Retry,
 };
 use proto_api::v1::{ErrorReason, OpenRequest, Principal, Refusal, Role};
-use service_kit::{DAY_MS, Delivery, HOUR_MS, OutboxMail, OutboxMessage, Purpose, Transaction};
+use service_kit::{
+    DAY_MS, DataSubject, Delivery, Entity as _, HOUR_MS, OutboxMail, OutboxMessage, Purpose,
+    Transaction,
+};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, outage, rejection, wait, written};
 use crate::model::identity;
-use crate::stored::OutboxTask;
+use crate::stored::{OptOut, OutboxTask};
 use crate::v1::{ListUndeliveredStaffMailRequest, MessageTemplate, SendTemplateRequest};
 
 /// Starts with the ticket `T1-1`, whose reply window has ended.
@@ -218,6 +221,18 @@ async fn stop_lasts_until_start() {
     node.reply("T1-1", "two").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_outlasts_an_erasure() {
+    let node = Fixture::start().await;
+    let stop = InboundMessage { consent: Some(Consent::Withdrawn), ..written("ann", "STOP") };
+    node.receive(CHAT, stop).await;
+    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject { identity: identity(CHAT, "ann"), conversation_ids: Vec::new() };
+    data.erase(&subject).await.unwrap();
+    let left = data.export(&subject).await.unwrap();
+    assert!(left.iter().any(|(kind, _)| *kind == OptOut::KIND), "{left:?}");
 }
 
 #[tokio::test(start_paused = true)]

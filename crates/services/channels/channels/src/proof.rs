@@ -53,7 +53,7 @@ impl Service {
     /// a mailbox's servers can write any header, and read every reply token.
     pub(crate) fn proof_on_arrival(&self, account: &str, message: &InboundMessage) -> SenderProof {
         match message.mail.as_ref().map(|mail| mail.sender_check) {
-            Some(SenderCheck::Aligned) if !self.has_forgeable_webhooks(account) => {
+            Some(SenderCheck::Aligned) if !self.has_forgeable_senders(account) => {
                 SenderProof::Domain
             }
             Some(SenderCheck::Failed) => SenderProof::Failed,
@@ -76,7 +76,7 @@ impl Service {
             && incoming.is_from_customer()
             && thread.participants.iter().all(|address| *address == incoming.sender)
             && incoming.reply_tokens.iter().any(is_own_token)
-            && !self.has_forgeable_webhooks(&incoming.account)
+            && !self.has_forgeable_senders(&incoming.account)
         {
             incoming.set_proof(SenderProof::Answer);
         }

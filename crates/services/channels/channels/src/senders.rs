@@ -74,7 +74,7 @@ impl Service {
     /// again, or it would verify the forger as the customer.
     async fn synonym(&self, address: &Address) -> Result<Option<Synonym>, Refusal> {
         let found = self.get_near::<Synonym>(address, &identity_id(address)).await?;
-        Ok(found.filter(|known| !known.is_forgeable || self.has_forgeable_webhooks(&known.account)))
+        Ok(found.filter(|known| !known.is_forgeable || self.has_forgeable_senders(&known.account)))
     }
 
     /// Returns true if an address has written before, as far as that can be found out now.
@@ -126,7 +126,7 @@ impl Service {
             account: customer.account.clone(),
             customer: customer.customer.clone(),
             wall_ms,
-            is_forgeable: self.has_forgeable_webhooks(&address.account),
+            is_forgeable: self.has_forgeable_senders(&address.account),
         });
         if let Ok(cell) = self.cell_of(address) {
             timeout(LEADER_WAIT, self.commit(cell, writes)).await.ok();

@@ -147,14 +147,14 @@ impl Service {
         let account = self.control::<Account>(account).unwrap_or_default();
         let settings = account.settings();
         self.factories.contains_key(settings.adapter.as_str())
-            && !account.has_forgeable_webhooks
+            && !account.has_forgeable_senders
             && settings.adapter != "twilio"
             && !self.exchanges_mail(settings)
     }
 
     /// Returns true if an API key that may not act for customers has set an account's options.
-    pub(crate) fn has_forgeable_webhooks(&self, account: &str) -> bool {
-        self.control::<Account>(account).is_some_and(|account| account.has_forgeable_webhooks)
+    pub(crate) fn has_forgeable_senders(&self, account: &str) -> bool {
+        self.control::<Account>(account).is_some_and(|account| account.has_forgeable_senders)
     }
 
     /// Returns true if a normalized address leads to one of the cluster's mailboxes.

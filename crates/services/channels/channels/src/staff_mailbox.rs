@@ -40,7 +40,7 @@ impl Account {
     /// Lets only an admin delete an account whose webhooks can be forged. Its record is what keeps
     /// the forged conversations from looking up orders and confirming codes.
     pub(crate) fn authorize_deletion(&self, call: &ForwardCall) -> Result<(), Refusal> {
-        if !self.has_forgeable_webhooks || principal(call)?.role() == Role::Admin {
+        if !self.has_forgeable_senders || principal(call)?.role() == Role::Admin {
             return Ok(());
         }
         Err(permission_denied(
@@ -73,14 +73,14 @@ impl Service {
         if caller.role() != Role::Admin {
             account.is_connected_by_key |= is_new_adapter || before.options != settings.options;
             if is_new_adapter || deciding_options(&before) != deciding_options(settings) {
-                account.has_forgeable_webhooks |= !caller.has_scope(CUSTOMER_SCOPE);
+                account.has_forgeable_senders |= !caller.has_scope(CUSTOMER_SCOPE);
             }
             return Ok(());
         }
         let mut secrets = account.secret_options.iter();
         if is_new_adapter || secrets.all(|name| settings.options.contains_key(name)) {
             account.is_connected_by_key = false;
-            account.has_forgeable_webhooks = false;
+            account.has_forgeable_senders = false;
         }
         if !self.exchanges_mail(settings.clone()) {
             account.sends_staff_mail = false;

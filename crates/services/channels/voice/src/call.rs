@@ -2,9 +2,9 @@
 //!
 //! Invariant: a conversation has at most one call in progress, not counting those that are cut off.
 
-use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
+use proto_api::v1::{ConversationSummary, Refusal};
 use requests::errors::not_found;
-use service_kit::{Address, Entity as _, group_name};
+use service_kit::{Address, Entity as _, group_name, owner};
 
 use crate::stored::leg::Role;
 use crate::stored::{Call, Leg, Stage};
@@ -118,14 +118,6 @@ pub(crate) fn thread_of(call_id: &str) -> String {
 /// Returns the ARI application of a cell.
 pub(crate) fn application(cell: u32) -> String {
     format!("{NAME_PREFIX}{}", group_name(cell))
-}
-
-/// Returns the agent who has accepted a conversation and has not closed it, or an empty string.
-pub(crate) fn owner(conversation: &ConversationSummary) -> &str {
-    match conversation.state() {
-        ConversationState::Active | ConversationState::OnHold => &conversation.agent,
-        _ => "",
-    }
 }
 
 impl Leg {

@@ -10,10 +10,10 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, is_target_unavailable, is_transient, refusal};
 use requests::normalize;
 use service_kit::{
-    Address, Headroom, ServiceContext, Transaction, not_allowed, principal, short_hash,
+    Address, Headroom, ServiceContext, Transaction, not_allowed, owner, principal, short_hash,
 };
 
-use crate::call::{call_id, call_of_consultation, current_key, owner};
+use crate::call::{call_id, call_of_consultation, current_key};
 use crate::softphone::{agent_of, cell_of_calls};
 use crate::stored::{Call, Stage};
 use crate::v1::CallDirection;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use outbound::phone::with_plans;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
-use records::Key;
+use records::{Key, Record, Txn};
+use service_kit::block_list::{BLOCK_KIND, Blocked};
 use service_kit::testing::admin_call;
 use service_kit::{CONTROL_GROUP, Entity as _, Timer as _};
 use service_testkit::{MemoryAssets, SAMPLE_ROUTING, TestNode, deref_to_node, provide};
@@ -223,6 +224,10 @@ async fn number_is_refused_with_its_cause() {
     assert_eq!(cause("+4909001234567").await, "prefixNotAllowed");
     assert_eq!(cause("+4901101234").await, "emergencyNumber");
     assert_eq!(check("+490301234567").await.unwrap(), "+49301234567");
+    let block = Key::new(BLOCK_KIND, &Blocked::Phone("+49301234567").id());
+    let puts = vec![Record::new(block, Vec::new())];
+    fixture.memory.groups[0].apply(&Txn { puts, quota_bytes: u64::MAX, ..Txn::default() });
+    assert_eq!(cause("+490301234567").await, "blockedNumber");
     fixture.configure("", |settings| settings.allowed_prefixes.clear()).await.unwrap();
     assert_eq!(cause("+496912340").await, "ownNumber");
 }

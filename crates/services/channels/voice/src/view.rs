@@ -1,8 +1,8 @@
 //! Describes a call to a staff user.
 
 use proto_api::v1::{ConversationSummary, Principal};
+use service_kit::owner;
 
-use crate::call::owner;
 use crate::stored::leg::Role;
 use crate::stored::{Call, Leg, Stage};
 use crate::v1;

@@ -9,10 +9,10 @@ use proto_api::v1::{ConversationSummary, ErrorReason, GetTranscriptRequest, Refu
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
 use service_kit::{
-    Address, Entity as _, Scan, ServiceContext, Stored, Transaction, not_allowed, short_hash,
+    Address, Entity as _, Scan, ServiceContext, Stored, Transaction, not_allowed, owner, short_hash,
 };
 
-use crate::call::{call_id, chat_key, owner};
+use crate::call::{call_id, chat_key};
 use crate::softphone::browser_leg;
 use crate::stored::leg::Role;
 use crate::stored::{Call, Stage};

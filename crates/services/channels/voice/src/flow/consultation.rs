@@ -3,11 +3,10 @@
 //! A colleague is reserved by a conversation of their own, which is offered like any call.
 
 use proto_api::v1::ConversationState;
-use service_kit::has_ended;
+use service_kit::{has_ended, owner};
 
 use super::Facts;
 use super::routed::REJOIN_MS;
-use crate::call::owner;
 use crate::stored::leg::Role;
 use crate::stored::{Call, Consultation, Handover, Stage};
 use crate::v1::CallOutcome;

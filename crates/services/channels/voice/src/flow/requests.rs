@@ -3,12 +3,11 @@
 //! Invariant: a call ends only after its conversation is closed, or is waiting for a callback.
 
 use proto_api::v1::{ErrorReason, Refusal};
-use service_kit::has_ended;
+use service_kit::{has_ended, owner};
 
 use super::routed::{change_agent, is_agent_overdue};
 use super::waiting::FIRST_ANNOUNCEMENT_MS;
 use super::{Facts, menu};
-use crate::call::owner;
 use crate::stored::{Call, Stage};
 use crate::v1::call_event::Kind;
 use crate::v1::{CallDirection, CallOutcome};

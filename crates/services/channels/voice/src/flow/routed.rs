@@ -2,10 +2,11 @@
 //!
 //! Invariant: only the conversation's agent is connected to the customer.
 
+use service_kit::owner;
+
 use super::sounds::{custom, custom_or, say, stock};
 use super::waiting::FIRST_ANNOUNCEMENT_MS;
 use super::{Facts, actions, consultation, finish, waiting};
-use crate::call::owner;
 use crate::stored::leg::Role;
 use crate::stored::{Call, Leg, Playback};
 use crate::v1::call_event::Kind;
