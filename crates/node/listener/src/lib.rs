@@ -158,8 +158,8 @@ impl ListenerLimits {
         }
     }
 
-    /// Returns the limits for the peer listener: four connections from each of 64 nodes, and as
-    /// many again that are closing.
+    /// Returns the limits for the peer listener: five connections from each of 64 nodes, and room
+    /// for those that are closing.
     pub fn peers() -> Self {
         Self {
             connections: 512,

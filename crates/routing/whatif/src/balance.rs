@@ -87,10 +87,21 @@ pub struct Comparison {
     /// The differences from one cell.
     #[serde(flatten)]
     pub figures: Figures,
+    /// The waits of each region that has customers.
+    pub waits: Vec<RegionWait>,
     /// The number of log entries after which a state machine invariant was violated.
     pub broken_rules: u64,
     /// The share of wait estimates whose 80th percentile was met, or `None` if few were given.
     pub estimates_met: Option<f64>,
+}
+
+/// The mean wait of one region's customers in both runs.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct RegionWait {
+    /// With one cell for each site, in milliseconds.
+    pub sites_ms: f64,
+    /// With a single cell, in milliseconds.
+    pub single_ms: f64,
 }
 
 /// Runs a case through one cell for each site and through a single cell. The same seed always gives
@@ -112,10 +123,14 @@ pub fn compare(case: Case, size: Size, seed: u64) -> Comparison {
     let (single, single_stats) = run(&in_one_cell(&workload), 1);
     let on_duty = on_duty_ms(&workload);
     let conversations = workload.customers.len();
-    let wait_gaps = (0..case.sites()).filter_map(|site| {
+    let waits = Vec::from_iter((0..case.sites()).filter_map(|site| {
+        let sites_ms = mean_wait_ms(&workload, &ours, site)?;
         let single_ms = mean_wait_ms(&workload, &single, site)?;
-        let tolerance_ms = (single_ms * WAIT_TOLERANCE).max(WAIT_TOLERANCE_MS);
-        Some((mean_wait_ms(&workload, &ours, site)? - single_ms) / tolerance_ms)
+        Some(RegionWait { sites_ms, single_ms })
+    }));
+    let wait_gaps = waits.iter().map(|wait| {
+        let tolerance_ms = (wait.single_ms * WAIT_TOLERANCE).max(WAIT_TOLERANCE_MS);
+        (wait.sites_ms - wait.single_ms) / tolerance_ms
     });
     let extra_entries = stats.entries as f64 - single_stats.entries as f64;
     let figures = Figures {
@@ -130,6 +145,7 @@ pub fn compare(case: Case, size: Size, seed: u64) -> Comparison {
         agents: workload.agents.len(),
         conversations,
         figures,
+        waits,
         broken_rules: stats.broken_rules + single_stats.broken_rules,
         estimates_met: stats.p80_hit_rate,
     }

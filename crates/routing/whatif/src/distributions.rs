@@ -1,7 +1,6 @@
 //! Random distributions for patience, handle time and other durations.
 //!
-//! Durations are in milliseconds and come from the generator that the caller passes in. The
-//! parameters are chosen in `scenario`.
+//! Durations are in milliseconds and come from the generator that the caller passes in.
 
 use std::ops::RangeInclusive;
 

@@ -1,14 +1,8 @@
-//! Per-customer outcomes of a simulation run, and the metrics computed from them.
-//!
-//! `simulator` and `reference` produce the same result type, so their runs are directly comparable.
+//! Per-customer outcomes of a simulation run, and the fairness of the agents' load.
 
-use serde::Serialize;
 use types::ids::QueueId;
 
 use crate::workload::{DutyStatus, Workload};
-
-/// The threshold above which a wait counts as long, in milliseconds.
-pub const LONG_WAIT_MS: u64 = 20_000;
 
 /// The outcome for one customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -29,56 +23,6 @@ pub struct RunResult {
     pub busy_ms: Vec<u64>,
     /// Each customer's first queue, or `None` if the customer was refused.
     pub queues: Vec<Option<QueueId>>,
-}
-
-/// Summary metrics of a simulation run.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub struct RunMetrics {
-    /// The fraction of customers who abandoned.
-    pub abandoned: f64,
-    /// The mean wait in seconds, including customers who abandoned.
-    pub mean_wait_s: f64,
-    /// The fraction of customers who waited more than 20 s.
-    pub over_20_s: f64,
-    /// The fraction of answered customers who were served by an agent in another cell.
-    pub remote_share: f64,
-    /// Jain's fairness index of agent load, where 1 means equal load (R. Jain, D. Chiu, W. Hawe: "A
-    /// Quantitative Measure of Fairness", 1984).
-    pub jain: f64,
-    /// The average number of concurrent conversations per on-duty agent.
-    pub conversations_each: f64,
-}
-
-impl RunMetrics {
-    /// Computes the metrics of a run. A customer is included if `counts` returns true for the index
-    /// of their contact profile in the workload.
-    pub fn from_run(workload: &Workload, run: &RunResult, counts: impl Fn(usize) -> bool) -> Self {
-        let all = workload.customers.iter().zip(&run.outcomes);
-        let all = all.filter(|(customer, _)| counts(customer.contact));
-        let (mut count, mut abandoned, mut waited, mut long, mut remote) =
-            (0.0, 0.0, 0.0, 0.0, 0.0);
-        for (customer, outcome) in all {
-            count += 1.0;
-            waited += outcome.waited_ms as f64 / 1_000.0;
-            long += f64::from(outcome.waited_ms > LONG_WAIT_MS);
-            let home = workload.contacts[customer.contact].cell;
-            match outcome.agent {
-                Some(agent) => remote += f64::from(workload.agents[agent].cell != home),
-                None => abandoned += 1.0,
-            }
-        }
-        let hours = on_duty_ms(workload);
-        let busy: u64 = run.busy_ms.iter().sum();
-        let share = |part: f64, of: f64| if of > 0.0 { part / of } else { 0.0 };
-        Self {
-            abandoned: share(abandoned, count),
-            mean_wait_s: share(waited, count),
-            over_20_s: share(long, count),
-            remote_share: share(remote, count - abandoned),
-            jain: fairness(&hours, run),
-            conversations_each: share(busy as f64, hours.iter().sum::<u64>() as f64),
-        }
-    }
 }
 
 /// Returns Jain's fairness index of agent load, given each agent's time on duty in `hours_ms`.
@@ -112,7 +56,8 @@ pub(crate) fn on_duty_ms(workload: &Workload) -> Vec<u64> {
     hours
 }
 
-/// Computes Jain's index: (sum x)^2 / (n * sum x^2).
+/// Computes Jain's index: (sum x)^2 / (n * sum x^2). See R. Jain, D. Chiu, W. Hawe: "A Quantitative
+/// Measure of Fairness", 1984.
 fn jain_index(loads: &[f64]) -> f64 {
     let sum: f64 = loads.iter().sum();
     let squares: f64 = loads.iter().map(|load| load * load).sum();

@@ -2,10 +2,11 @@
 //! no invariants.
 
 use crate::SteadyState as _;
-use crate::arrival_profile::ArrivalProfile;
+use crate::fixture_test::Scenario;
+use crate::fixture_test::arrival_profile::ArrivalProfile;
+use crate::fixture_test::reference::{self, PoolingMode};
 use crate::metrics::RunResult;
-use crate::reference::{self, PoolingMode};
-use crate::scenario::{Scenario, SimulationSetup};
+use crate::scenario::SimulationSetup;
 use crate::simulator::{self, SimulationConfig};
 use crate::workload::Workload;
 use erlang::QueueModel;

@@ -8,8 +8,7 @@ use platform::Random;
 use time_units::HOUR_MS;
 
 use crate::distributions::exponential_ms;
-use crate::reference::Eligibility;
-use crate::scenario::{SITES, SimulationSetup, build_routing_config, name};
+use crate::scenario::{Eligibility, SITES, SimulationSetup, build_routing_config, name};
 use crate::workload::{
     ContactProfile, DutyChange, DutyStatus, SimulatedAgent, SimulatedCustomer, Workload,
 };

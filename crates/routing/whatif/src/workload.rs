@@ -1,6 +1,6 @@
 //! The input of a simulation: customers and their behavior, and agents and their schedules.
 //!
-//! A workload is plain data, either generated (`scenario`) or recorded (`recording`), and does not
+//! A workload is plain data, either generated or recorded (`recording`), and does not
 //! depend on how work is routed. Agent eligibility is defined by the routing configuration.
 
 use acd::command::{AgentAssignment, RoutingHookResult};

@@ -28,8 +28,9 @@ fn is_initial(word: &str) -> bool {
     word.split('.').all(|part| part.chars().count() <= 1)
 }
 
-/// Returns true for the scripts in which the family name comes first and is part of a greeting.
-fn is_east_asian(character: char) -> bool {
+/// Returns true for Chinese characters, kana and Hangul. In these scripts, spaces do not mark where
+/// a word ends, and the family name comes first and is part of a greeting.
+pub fn is_east_asian(character: char) -> bool {
     matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
 }
 

@@ -98,7 +98,7 @@ use std::sync::Arc;
 use config::Config;
 use keyring::Keyring;
 use platform::Env;
-use proto_api::v1::{ConversationState, ErrorReason, Principal, Refusal};
+use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
 use tokio::sync::watch;
@@ -121,7 +121,7 @@ pub use directory::{
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
-pub use first_name::first_name;
+pub use first_name::{first_name, is_east_asian};
 pub use keyring::token;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
@@ -285,6 +285,14 @@ pub fn conversation_cell(conversation_id: &str) -> Option<u32> {
 pub fn has_ended(state: ConversationState) -> bool {
     use ConversationState::{Abandoned, Closed, WrapUp};
     matches!(state, WrapUp | Closed | Abandoned)
+}
+
+/// Returns the agent who has accepted a conversation and has not closed it, or an empty string.
+pub fn owner(conversation: &ConversationSummary) -> &str {
+    match conversation.state() {
+        ConversationState::Active | ConversationState::OnHold => &conversation.agent,
+        _ => "",
+    }
 }
 
 /// Checks a condition on a request's field.

@@ -670,7 +670,8 @@ pub trait PersonalData: Send + Sync {
         subject: &DataSubject,
     ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal>;
 
-    /// Deletes the stored data. This is idempotent.
+    /// Deletes the stored data. This is idempotent, and runs within
+    /// [`Store::with_barriers`](crate::Store::with_barriers).
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
 
     /// Removes a redaction's secrets from whatever can repeat or quote a message. `subject` has only

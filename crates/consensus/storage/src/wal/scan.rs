@@ -133,11 +133,6 @@ impl LogScan {
         Ok(Self { disk, files, next: 0, batch_reader: BatchReader::default() })
     }
 
-    /// Returns the number of segments in the scan.
-    pub fn segments(&self) -> usize {
-        self.files.len()
-    }
-
     /// Passes every record of the next segment to `visit`. Returns `false` at the end of the log.
     ///
     /// # Errors

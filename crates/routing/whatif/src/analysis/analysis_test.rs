@@ -13,8 +13,9 @@ use types::routing_config::{
 
 use super::*;
 use crate::SteadyState as _;
-use crate::arrival_profile::ArrivalProfile;
-use crate::scenario::{Scenario, SimulationSetup, name};
+use crate::fixture_test::Scenario;
+use crate::fixture_test::arrival_profile::ArrivalProfile;
+use crate::scenario::{SimulationSetup, name};
 use crate::simulator::simulate_observed;
 use crate::workload::{
     ConversationScript, DutyChange, DutyStatus, OfferResponseKind, QueuePauseChange, Reassignment,

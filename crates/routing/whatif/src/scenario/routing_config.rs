@@ -11,8 +11,7 @@ use types::routing_config::{
     Requirement, RoutingConfig, RoutingPolicy, SiteRoutingConfig, Strategy, WrapUpMode,
 };
 
-use super::{SITES, ScenarioSite, name};
-use crate::reference::Eligibility;
+use super::{Eligibility, SITES, ScenarioSite, name};
 use crate::workload::Workload;
 
 /// A timeout longer than any run.

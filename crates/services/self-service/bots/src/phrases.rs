@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use service_kit::is_east_asian;
 use text::{fold, simplified};
 
 const FILES: [&str; 12] = [
@@ -76,11 +77,6 @@ pub(crate) fn strip_start<'a>(words: &'a [String], name: &str) -> Option<&'a [St
     rests.min_by_key(|rest| rest.len())
 }
 
-/// Returns true for kana, Han and Hangul, which do not mark where a word ends.
-fn is_unspaced(letter: char) -> bool {
-    matches!(letter, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}')
-}
-
 /// Returns true for the characters of words, including the nukta and the virama of Devanagari.
 pub(crate) fn is_letter(character: char) -> bool {
     character.is_alphanumeric() || matches!(character, '\u{93c}' | '\u{94d}')
@@ -92,7 +88,7 @@ pub(crate) fn words(text: &str) -> Vec<String> {
     for character in fold(text.chars()).map(simplified) {
         match character {
             '\'' => {}
-            _ if is_unspaced(character) => spaced.extend([' ', character, ' ']),
+            _ if is_east_asian(character) => spaced.extend([' ', character, ' ']),
             _ if is_letter(character) => spaced.push(character),
             _ => spaced.push(' '),
         }

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use service_kit::ArticleMatch;
+use service_kit::{ArticleMatch, is_east_asian};
 
 use crate::intent::{self, Intent};
 use crate::phrases;
@@ -65,14 +65,9 @@ pub(crate) enum Decision<'a> {
     Articles,
 }
 
-/// Returns true for a letter of a script whose words spaces do not separate.
-fn is_unspaced(letter: char) -> bool {
-    matches!(letter, '\u{3040}'..='\u{30ff}' | '\u{4e00}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}')
-}
-
 /// Returns true if normalized words contain this word.
 pub(crate) fn has_word(words: &str, word: &str) -> bool {
-    if word.starts_with(is_unspaced) {
+    if word.starts_with(is_east_asian) {
         words.contains(word)
     } else {
         format!(" {words} ").contains(&format!(" {word} "))
@@ -83,7 +78,7 @@ pub(crate) fn has_word(words: &str, word: &str) -> bool {
 fn terms(text: &str) -> Vec<String> {
     let mut spaced = String::new();
     for letter in text.chars() {
-        if is_unspaced(letter) {
+        if is_east_asian(letter) {
             spaced.extend([' ', letter, ' ']);
         } else {
             spaced.push(letter);
@@ -226,7 +221,7 @@ pub(crate) fn rank<'a>(procedures: &'a [Procedure], text: &str) -> Vec<Candidate
             continue;
         };
         // "Where is my order?" has its words from "Where is my parcel?" and "Track my order".
-        let word_count = said.iter().filter(|term| !term.starts_with(is_unspaced)).count();
+        let word_count = said.iter().filter(|term| !term.starts_with(is_east_asian)).count();
         if word_count >= 2 && explained >= 1.0 {
             confidence_percent = confidence_percent.max(START_PERCENT);
         }

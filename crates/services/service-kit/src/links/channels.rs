@@ -37,7 +37,7 @@ pub struct ChannelInfo {
     /// True if the provider proves who a sender is. Mail and SMS do not.
     pub authenticates_senders: bool,
     /// True if an API key that may not act for customers can write as any of them, and read the replies.
-    pub has_forgeable_webhooks: bool,
+    pub has_forgeable_senders: bool,
     /// True while no site reaches the provider, or while the account is disabled.
     pub is_down: bool,
     /// True for the mailbox that an admin has chosen to send mail to staff.

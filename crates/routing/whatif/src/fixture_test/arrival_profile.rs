@@ -1,4 +1,4 @@
-//! The arrival counts by day and interval from which `scenario` generates customers.
+//! The arrival counts by day and interval from which a `Scenario` generates customers.
 
 use time_units::{DAY_MS, HOUR_MS};
 

@@ -7,10 +7,10 @@
 use platform::Random;
 use time_units::DAY_MS;
 
+use super::arrival_profile::ArrivalProfile;
 use super::{
     ACCEPT_MS, CONCURRENT_CHATS, HANDLE_MS, PATIENCE_MS, SITE_COUNT, WRAP_UP_MS, local_time,
 };
-use crate::arrival_profile::ArrivalProfile;
 use crate::distributions::normal;
 use crate::workload::{DutyChange, DutyStatus};
 use erlang::QueueModel;

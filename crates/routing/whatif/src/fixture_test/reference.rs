@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::event_queue::EventQueue;
 use crate::metrics::{CustomerOutcome, RunResult};
+use crate::scenario::Eligibility;
 use crate::workload::{DutyStatus, Workload};
 
 /// How the reference model shares agents between cells.
@@ -17,18 +18,6 @@ pub enum PoolingMode {
     Isolated,
     /// One queue for all cells, oldest customer first, served by the least-loaded agent anywhere.
     Pooled,
-}
-
-/// Defines which agents can serve which customers.
-#[derive(Debug, Clone, Default)]
-pub struct Eligibility {
-    /// The work type of each of the workload's contact profiles. An agent can serve a customer if
-    /// the agent has that type in `agents`.
-    pub kinds: Vec<usize>,
-    /// The work types that each agent can serve.
-    pub agents: Vec<Vec<usize>>,
-    /// The maximum number of concurrent conversations per agent.
-    pub slots: usize,
 }
 
 enum ReferenceEvent {
