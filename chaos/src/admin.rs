@@ -16,7 +16,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALLS_IN_FLIGHT: usize = 16;
-const AGENT_PASSWORD: &str = "the password of a simulated person";
+pub(crate) const AGENT_PASSWORD: &str = "the password of a simulated person";
 
 /// An admin's connection to all nodes.
 #[derive(Clone)]
@@ -50,6 +50,20 @@ impl Admin {
     /// Calls a method, such as `channels.v1.ChannelService/ListChannels`, on one node after another
     /// until it succeeds, is refused as invalid, or names a revision that is stale.
     pub(crate) async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+        self.call_or(method, request, None).await
+    }
+
+    /// Like `call`, but returns null at once if the object is not found.
+    pub(crate) async fn find(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+        self.call_or(method, request, Some(Value::Null)).await
+    }
+
+    async fn call_or(
+        &self,
+        method: &str,
+        request: Value,
+        if_missing: Option<Value>,
+    ) -> anyhow::Result<Value> {
         let deadline = Instant::now() + PATIENCE;
         let mut attempts = 0;
         loop {
@@ -64,6 +78,9 @@ impl Admin {
             let outcome = attempt.await?;
             if let Ok((200, body)) = &outcome {
                 return serde_json::from_str(body).with_context(|| format!("{method}: {body}"));
+            }
+            if let (Ok((404, _)), Some(missing)) = (&outcome, &if_missing) {
+                return Ok(missing.clone());
             }
             let is_stale = request.get("revision").is_some() && matches!(outcome, Ok((409, _)));
             let is_final =
@@ -100,7 +117,7 @@ impl Admin {
     }
 }
 
-/// Returns the elements of a repeated field, which is absent if it is empty.
+/// Returns the elements of a repeated field, or none if the message that has it is absent.
 pub(crate) fn items(field: &Value) -> impl Iterator<Item = &Value> {
     field.as_array().into_iter().flatten()
 }

@@ -5,7 +5,7 @@
 //! transcripts.
 
 mod audit;
-mod provider;
+pub(crate) mod provider;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ use crate::network::TestNetwork;
 use crate::report::ScenarioReport;
 use crate::scenario::{Channels, FaultAction, Scenario};
 use audit::{Findings, Line, Outage, Snapshot};
-use provider::{Logged, Provider};
+use provider::{Behavior, Logged, Provider};
 
 pub use audit::ChannelMetrics;
 pub use provider::Adapter;
@@ -108,13 +108,14 @@ impl ChannelLoad {
     ) -> anyhow::Result<Self> {
         let (env, nodes) = (network.observer.env(), cluster.addresses());
         let admin = Admin::new(env, cluster).await?;
+        let targets = nodes.clone();
         let starting = Provider::start(
             env.clone(),
             load.shared().checker.clone(),
             admin.http.clone(),
             network.observer_ip(),
-            nodes.clone(),
-            Duration::from_millis(settings.answer_ms),
+            Box::new(move |attempt| targets[attempt % targets.len()].clone()),
+            Behavior { answer_delay: Duration::from_millis(settings.answer_ms), has_limits: false },
         );
         let (provider, server) = env.edge.spawn("provider", starting).await??;
         let customer = |number: usize| Customer {

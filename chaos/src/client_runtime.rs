@@ -66,18 +66,21 @@ impl ClientRuntime {
     /// Returns client dependencies that open and drive connections on this runtime, for a client
     /// that is called from another thread.
     pub fn client_deps(&self) -> ClientDeps {
-        let (dial_executor, spawn_executor) = (self.env.edge.clone(), self.env.edge.clone());
-        let ids = self.env.random.fork();
-        ClientDeps {
-            dial: Arc::new(move |address: String| {
-                let dialed = dial_executor.spawn("dial", dial(address));
-                async move { dialed.await.map_err(io::Error::other)? }
-            }),
-            random: Arc::new(move || ids.next_u64()),
-            spawn: Arc::new(move |name: &'static str, task| {
-                spawn_executor.spawn(name, task).detach()
-            }),
-        }
+        client_deps(&self.env)
+    }
+}
+
+/// Like [`ClientRuntime::client_deps`], for the runtime that has this environment.
+pub(crate) fn client_deps(env: &Env) -> ClientDeps {
+    let (dial_executor, spawn_executor) = (env.edge.clone(), env.edge.clone());
+    let ids = env.random.fork();
+    ClientDeps {
+        dial: Arc::new(move |address: String| {
+            let dialed = dial_executor.spawn("dial", dial(address));
+            async move { dialed.await.map_err(io::Error::other)? }
+        }),
+        random: Arc::new(move || ids.next_u64()),
+        spawn: Arc::new(move |name: &'static str, task| spawn_executor.spawn(name, task).detach()),
     }
 }
 

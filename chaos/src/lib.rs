@@ -11,13 +11,14 @@
 //! In the channel scenarios, the customers write through a fake provider (`channels`). The inbox
 //! scenario adds a mailbox, and agents who work on its tickets (`inbox`). The voice scenarios add
 //! Asterisk and phone calls (`voice`). A scenario that moves data between nodes starts with
-//! `initial_data`.
+//! `initial_data`. `week` has its own steps, in which all of these parts meet.
 //!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
 
 mod admin;
 pub mod channels;
+mod cli;
 pub mod client_runtime;
 pub mod damage;
 pub mod disk;
@@ -41,3 +42,4 @@ pub mod shim;
 mod stored;
 pub mod voice;
 pub mod wan;
+pub mod week;

@@ -12,7 +12,7 @@ use chaos::metrics::quantile;
 use chaos::report::ScenarioReport;
 use chaos::run::{Options, RunOutput, check_binary, run};
 use chaos::scenario::{self, Prerequisite, Scenario};
-use chaos::{load, machine, plot, wan};
+use chaos::{load, machine, plot, wan, week};
 use clap::{Args, Parser, Subcommand};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -219,8 +219,13 @@ async fn run_one(
     if let Some(why) = missing_prerequisite(scenario, options, no_wan_reason) {
         return Ok(ScenarioReport::skipped(scenario, why));
     }
-    let mut ran = match run(scenario, options).await {
-        Ok(ran) => ran,
+    let folder = if single { args.out.clone() } else { args.out.join(&scenario.name) };
+    let ran = match &scenario.week {
+        Some(size) => week::run(scenario, size, options, &folder).await,
+        None => run(scenario, options).await.and_then(|ran| write(ran, &folder)),
+    };
+    let mut report = match ran {
+        Ok(report) => report,
         Err(error) => {
             // A cluster that fails to start or to accept the load counts as a failed scenario.
             let mut row = ScenarioReport::new(scenario);
@@ -232,14 +237,12 @@ async fn run_one(
     };
     if no_wan_reason.is_some() {
         let short = "ran on loopback, without WAN delays".to_owned();
-        ran.report.deviations.push(short);
+        report.deviations.push(short);
     }
     if args.smoke {
-        ran.report.deviations.push("smoke run, with less load and a shorter duration".to_owned());
+        report.deviations.push("smoke run, with less load and a shorter duration".to_owned());
     }
-    let folder = if single { args.out.clone() } else { args.out.join(&scenario.name) };
-    write(&ran, &folder)?;
-    Ok(ran.report)
+    Ok(report)
 }
 
 /// Returns the prerequisite of the scenario that this machine lacks, if any.
@@ -254,6 +257,7 @@ fn missing_prerequisite(
         }
         Prerequisite::Mount => chaos::disk::missing_prerequisite(),
         Prerequisite::Compiler => chaos::shim::missing_prerequisite(),
+        Prerequisite::Parties => chaos::week::missing_prerequisite(),
         Prerequisite::OldBinary => {
             let is_missing = options.old_antiphon.is_none();
             is_missing.then(|| "requires --old-antiphon".to_owned())
@@ -265,7 +269,8 @@ fn missing_prerequisite(
     })
 }
 
-fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
+/// Writes a run's history, logs and plot, and returns its report.
+fn write(ran: RunOutput, folder: &Path) -> anyhow::Result<ScenarioReport> {
     std::fs::create_dir_all(folder)?;
     let file = std::fs::File::create(folder.join("history.jsonl"))?;
     let mut file = BufWriter::new(file);
@@ -277,9 +282,10 @@ fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
     for (name, log) in &ran.logs {
         std::fs::write(folder.join(format!("{name}.log")), log)?;
     }
-    let title = format!("row {} {}: {}", ran.report.row, ran.report.name, ran.report.description);
+    let title = format!("Row {}: {}", ran.report.row, ran.report.name);
     let svg = plot::svg(&title, &ran.calls, &ran.events, ran.lasted_us);
-    std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")
+    std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")?;
+    Ok(ran.report)
 }
 
 fn write_report(rows: &[ScenarioReport], path: &Path) -> anyhow::Result<()> {

@@ -78,6 +78,14 @@ pub const METRIC_NAMES: &[&str] = &[
     "audio_gap_ms",
     "controls_back_ms",
     "left_behind",
+    "requests_unanswered",
+    "misdelivered",
+    "owners_changed",
+    "erased_found",
+    "false_healthy",
+    "reports_differ",
+    "reply_p99_ms",
+    "jain_shortfall",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node

@@ -7,6 +7,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use anyhow::Context as _;
 use testkit::cluster::NodeLocation;
 
 use crate::client_runtime::ClientRuntime;
@@ -15,6 +16,8 @@ use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 
 /// The last byte of the IP address that the simulated clients use in each site's subnet.
 const CLIENTS_HOST: u8 = 200;
+/// What a node adds to the last byte of its IP address when it moves to another machine.
+const MOVED_HOST_STEP: u8 = 10;
 /// Subnet number of the observer: the namespace, unaffected by faults, from which the harness
 /// monitors the nodes.
 const OBSERVER_SUBNET: u8 = 250;
@@ -101,6 +104,30 @@ impl TestNetwork {
             command_prefix: wide.map(|wide| wide.observer.command()).unwrap_or_default(),
             ..NodeLocation::default()
         }
+    }
+
+    /// Returns the network location from which to run a program as a client at a site.
+    pub fn client_placement(&self, site: usize) -> NodeLocation {
+        let wide = self.wan.as_ref();
+        NodeLocation {
+            command_prefix: wide.map(|wide| wide.clients[site].command()).unwrap_or_default(),
+            ..NodeLocation::default()
+        }
+    }
+
+    /// Gives a node that is not running a new address at its site, and returns it. Packets for the
+    /// previous address get no answer.
+    ///
+    /// # Errors
+    /// Fails on loopback.
+    pub fn move_node(&self, node: usize) -> anyhow::Result<IpAddr> {
+        let wide = self.wan.as_ref().context("a node can move only between namespaces")?;
+        let mut octets = wide.nodes[node].address().octets();
+        octets[3] += MOVED_HOST_STEP;
+        let address = Ipv4Addr::from(octets);
+        wide.nodes[node].set_address(address)?;
+        wide.switch.set_address(wide.node_end(node), address);
+        Ok(address.into())
     }
 
     /// Returns the address at which the nodes reach the observer.

@@ -14,6 +14,7 @@ use crate::inbox::InboxMetrics;
 use crate::metrics::{self, FloodMetrics, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 use crate::voice::VoiceMetrics;
+use crate::week::WeekMetrics;
 
 /// How many times the leader process must be suspended, with no stale write accepted afterward,
 /// before the fencing result is considered reliable.
@@ -125,6 +126,9 @@ pub struct ScenarioReport {
     /// The metrics of a voice scenario, which are keys of the report too.
     #[serde(flatten)]
     pub voice: Option<VoiceMetrics>,
+    /// The metrics of a company's week, which are keys of the report too.
+    #[serde(flatten)]
+    pub week: Option<WeekMetrics>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
@@ -185,6 +189,11 @@ impl ScenarioReport {
 
     /// Returns the value of the named metric, or `None` if it was not measured.
     fn metric(&self, name: &str) -> Option<f64> {
+        let of_week = self.week.as_ref().and_then(|week| week.get(name));
+        of_week.or_else(|| self.common_metric(name))
+    }
+
+    fn common_metric(&self, name: &str) -> Option<f64> {
         let count = |count: usize| Some(count as f64);
         let known = |served: &RecoveryTimes, ms: f64| (served.conversations > 0).then_some(ms);
         let (served, back) = (&self.served_again_ms, &self.isolated_served_again_ms);
@@ -295,7 +304,8 @@ impl ScenarioReport {
         let channels = self.channels.as_ref().map(format_channel_metrics);
         let inbox = self.inbox.as_ref().map(format_inbox_metrics);
         let voice = self.voice.as_ref().map(format_voice_metrics);
-        let lines = [failed, abandon_timeout, frozen, drains, channels, inbox, voice];
+        let week = self.week.as_ref().map(WeekMetrics::to_string);
+        let lines = [failed, abandon_timeout, frozen, drains, channels, inbox, voice, week];
         lines.into_iter().flatten().collect()
     }
 

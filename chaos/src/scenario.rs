@@ -77,6 +77,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "voice-leader-frozen",
     "voice-rolling-restart",
     "voice-asterisk-killed",
+    "company-week",
     "low-bandwidth",
     "restore-from-backup",
     "short-stalls",
@@ -145,6 +146,8 @@ pub struct Scenario {
     pub inbox: Option<Inbox>,
     /// If set, there are also phone calls, through a real Asterisk.
     pub voice: Option<Voice>,
+    /// If set, the scenario is a company's week, whose events follow from the seed.
+    pub week: Option<Week>,
     /// The fault schedule, in time order.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
@@ -181,6 +184,9 @@ pub enum Prerequisite {
     OldBinary,
     /// An installation of Asterisk.
     Asterisk,
+    /// The programs of a company's outside parties: dnsmasq, Postfix, Dovecot, Chromium with the
+    /// packages of `tests/console`, and Python with `grpcio-tools`.
+    Parties,
 }
 
 /// The simulated network: one-way delays in milliseconds and bandwidth limits.
@@ -267,6 +273,22 @@ pub struct Voice {
     pub waiting: u8,
 }
 
+/// The size of the company in a week. `Load::active` is the number of its live chats.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Week {
+    /// Number of tickets from before the week.
+    pub tickets: usize,
+    /// Number of agents who are signed in at a time.
+    pub desks: usize,
+    /// Number of customers who are writing on the messenger at a time.
+    pub messenger: usize,
+    /// The mean time between two new customers who write a mail, in milliseconds.
+    pub mail_pause_ms: u64,
+    /// Number of additional chats in the surge.
+    pub surge: usize,
+}
+
 /// Overrides that `--smoke` applies.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -279,6 +301,8 @@ pub struct Smoke {
     pub backlog: Option<NonZeroUsize>,
     /// The MiB of tickets with which the cluster starts.
     pub data_mib: Option<NonZeroU32>,
+    /// The size of the company in a week.
+    pub week: Option<Week>,
     /// A factor that scales all durations and fault times.
     pub time_scale: Option<f64>,
     /// Number of fault rounds.
@@ -543,6 +567,7 @@ impl Scenario {
             inbox.backlog = smoke.backlog.unwrap_or(inbox.backlog);
         }
         self.data_mib = self.data_mib.min(smoke.data_mib.map_or(SMOKE_DATA_MIB, NonZeroU32::get));
+        self.week = smoke.week.or(self.week);
         self.rounds = smoke.rounds.unwrap_or(self.rounds);
         let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;

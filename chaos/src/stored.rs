@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use client::api;
+use platform::Random;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
@@ -23,6 +24,14 @@ pub(crate) enum Stored {
     },
 }
 
+/// Returns random content that the server takes for a PNG file.
+pub(crate) fn random_image(size_bytes: usize, random: &Random) -> Vec<u8> {
+    let mut content = PNG_SIGNATURE.to_vec();
+    content.resize(size_bytes, 0);
+    random.fill(&mut content[PNG_SIGNATURE.len()..]);
+    content
+}
+
 /// Uploads a file with random content to a conversation.
 pub(crate) async fn upload(
     admin: &Admin,
@@ -30,9 +39,7 @@ pub(crate) async fn upload(
     size_bytes: usize,
     turn: usize,
 ) -> anyhow::Result<Stored> {
-    let mut content = PNG_SIGNATURE.to_vec();
-    content.resize(size_bytes, 0);
-    admin.env.random.fill(&mut content[PNG_SIGNATURE.len()..]);
+    let content = random_image(size_bytes, &admin.env.random);
     let request =
         json!({"conversationId": conversation_id, "name": FILE_NAME, "sizeBytes": content.len()});
     let grant = admin.call("attachments.v1.AttachmentService/CreateUpload", request).await?;

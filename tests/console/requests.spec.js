@@ -9,7 +9,7 @@ import { createTeam, expect, newId, signIn, test, typeInPalette } from "./suppor
 import { openRow, openView, rows } from "./support/inbox.js";
 import { connectChannels } from "./support/simulator.js";
 
-const LIST = new URL("../../crates/testing/bench/console-requests.json", import.meta.url);
+const LIST = new URL("../../crates/testing/console-page/console-requests.json", import.meta.url);
 const script = JSON.parse(readFileSync(LIST, "utf8"));
 const { topics, desk, supervisor } = script;
 const openConsole = [script.changes, ...script.open_console];
@@ -104,8 +104,8 @@ async function workOnMail(page, { step, allow }, { phone, mail }) {
   await step([desk.open_mail], () => openRow(page, "Late parcel"));
   // The page reads the ticket again if the change is pushed before the reply's response arrives.
   allow(desk.answer_mail.at(-1));
-  await step([desk.answer_mail.slice(0, -1)], async () => {
-    await typeReply(page, "It is on its way");
+  await step([desk.save_draft, desk.answer_mail.slice(0, -1)], async () => {
+    await Promise.all([page.waitForResponse(/SaveDraft$/), typeReply(page, "It is on its way")]);
     await page.keyboard.press("Control+Enter");
   });
 }

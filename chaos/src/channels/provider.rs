@@ -33,6 +33,8 @@ const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 const REDELIVERY_PAUSE: Duration = Duration::from_millis(250);
 /// One in this many acknowledgments of a webhook is treated as lost.
 const ACK_LOST_ONE_IN: u64 = 10;
+/// The messages that Telegram takes from a bot in one second. It takes one for each chat.
+const TELEGRAM_PER_SECOND: usize = 30;
 
 /// An adapter whose protocol the provider speaks. Each has one channel account of the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -57,7 +59,7 @@ impl Adapter {
     }
 
     /// Returns the adapter that is this one's fallback.
-    pub(super) fn other(self) -> Self {
+    pub(crate) fn other(self) -> Self {
         match self {
             Self::Custom => Self::Telegram,
             Self::Telegram => Self::Custom,
@@ -65,7 +67,7 @@ impl Adapter {
     }
 
     /// Returns a customer's address, which differs between the adapters.
-    pub(super) fn address(self, customer: usize) -> String {
+    pub(crate) fn address(self, customer: usize) -> String {
         match self {
             Self::Custom => format!("user-{customer}"),
             Self::Telegram => format!("700{customer}"),
@@ -75,36 +77,45 @@ impl Adapter {
 
 /// A message that the provider has accepted.
 #[derive(Debug, Clone)]
-pub(super) struct Logged {
-    pub(super) at_us: u64,
-    pub(super) adapter: Adapter,
+pub(crate) struct Logged {
+    pub(crate) at_us: u64,
+    pub(crate) adapter: Adapter,
     /// The customer's address.
-    pub(super) address: String,
-    pub(super) text: String,
+    pub(crate) address: String,
+    pub(crate) text: String,
 }
 
 impl Logged {
-    pub(super) fn concerns(&self, customer: usize) -> bool {
+    pub(crate) fn concerns(&self, customer: usize) -> bool {
         self.address == self.adapter.address(customer)
     }
 }
 
 /// Everything that the provider has accepted, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Log {
+pub(crate) struct Log {
     /// Messages from customers.
-    pub(super) inbound: Vec<Logged>,
+    pub(crate) inbound: Vec<Logged>,
     /// Messages to customers.
-    pub(super) outbound: Vec<Logged>,
+    pub(crate) outbound: Vec<Logged>,
+    /// The number of messages that were refused for their rate.
+    pub(crate) rate_limited: usize,
     /// The nodes that have sent a message.
-    pub(super) senders: BTreeSet<IpAddr>,
+    pub(crate) senders: BTreeSet<IpAddr>,
     /// The nodes that have polled.
-    pub(super) pollers: BTreeSet<IpAddr>,
+    pub(crate) pollers: BTreeSet<IpAddr>,
 }
 
 impl Log {
+    /// Returns true if Telegram would refuse another message to an address at this time.
+    fn exceeds_limits(&self, address: &str, now_us: u64) -> bool {
+        let recent = self.outbound.iter().rev().take_while(|it| it.at_us + 1_000_000 > now_us);
+        let recent = Vec::from_iter(recent.filter(|it| it.adapter == Adapter::Telegram));
+        recent.len() >= TELEGRAM_PER_SECOND || recent.iter().any(|it| it.address == address)
+    }
+
     /// Formats the messages in time order, one per line.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let inbound = self.inbound.iter().map(|logged| ("from", logged));
         let mut all = Vec::from_iter(inbound.chain(self.outbound.iter().map(|it| ("to", it))));
         all.sort_by_key(|(_, logged)| logged.at_us);
@@ -134,29 +145,38 @@ impl State {
     }
 }
 
+/// How the provider treats the messages that it gets.
+pub(crate) struct Behavior {
+    /// The time between accepting a message and confirming it.
+    pub(crate) answer_delay: Duration,
+    /// Whether it refuses messages beyond Telegram's limits.
+    pub(crate) has_limits: bool,
+}
+
+/// Returns the `host:port` for a webhook's attempt with this number.
+pub(crate) type WebhookAddress = Box<dyn Fn(usize) -> String + Send + Sync>;
+
 /// The provider of both channel accounts.
-pub(super) struct Provider {
+pub(crate) struct Provider {
     env: Env,
     checker: Checker,
     http: reqwest::Client,
     address: SocketAddr,
-    /// The API addresses of the nodes.
-    nodes: Vec<String>,
-    /// The time between accepting a message and confirming it.
-    answer_delay: Duration,
+    webhook_address: WebhookAddress,
+    behavior: Behavior,
     state: watch::Sender<State>,
-    pub(super) log: Mutex<Log>,
+    pub(crate) log: Mutex<Log>,
 }
 
 impl Provider {
     /// Listens at `ip` until the returned task is dropped. Must be called on the runtime of `env`.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         env: Env,
         checker: Checker,
         http: reqwest::Client,
         ip: IpAddr,
-        nodes: Vec<String>,
-        answer_delay: Duration,
+        webhook_address: WebhookAddress,
+        behavior: Behavior,
     ) -> anyhow::Result<(Arc<Self>, AbortOnDrop<()>)> {
         let listener = env.network.listen(SocketAddr::new(ip, 0)).await?;
         let provider = Arc::new(Self {
@@ -164,8 +184,8 @@ impl Provider {
             checker,
             http,
             address: listener.local_addr()?,
-            nodes,
-            answer_delay,
+            webhook_address,
+            behavior,
             state: watch::Sender::default(),
             log: Mutex::default(),
         });
@@ -174,7 +194,7 @@ impl Provider {
     }
 
     /// Returns the options that connect an adapter to this provider.
-    pub(super) fn options(&self, adapter: Adapter) -> Value {
+    pub(crate) fn options(&self, adapter: Adapter) -> Value {
         let url = format!("http://{}/{}", self.address, adapter.name());
         match adapter {
             Adapter::Custom => {
@@ -185,27 +205,27 @@ impl Provider {
     }
 
     /// Stops one adapter's side of the provider. It keeps the messages that it has accepted.
-    pub(super) fn stop(&self, adapter: Adapter) {
+    pub(crate) fn stop(&self, adapter: Adapter) {
         self.state.send_modify(|it| it.stopped = Some(adapter));
     }
 
     /// Closes every connection on which a node makes a request. Webhooks still reach the node.
-    pub(super) fn cut(&self, node: IpAddr) {
+    pub(crate) fn cut(&self, node: IpAddr) {
         self.state.send_modify(|it| it.cut.extend([node]));
     }
 
     /// Reverts `stop` and `cut`.
-    pub(super) fn restore(&self) {
+    pub(crate) fn restore(&self) {
         self.state.send_modify(|it| (it.stopped, it.cut) = (None, BTreeSet::new()));
     }
 
-    pub(super) fn stopped(&self) -> Option<Adapter> {
+    pub(crate) fn stopped(&self) -> Option<Adapter> {
         self.state.borrow().stopped
     }
 
     /// Accepts a customer's message, unless the adapter is stopped. For a webhook, waits until the
     /// cluster has acknowledged it. `text` must be unique, because it is also the message's ID.
-    pub(super) async fn write(&self, adapter: Adapter, customer: usize, text: String) {
+    pub(crate) async fn write(&self, adapter: Adapter, customer: usize, text: String) {
         if self.stopped() == Some(adapter) {
             return;
         }
@@ -231,12 +251,13 @@ impl Provider {
         }
     }
 
-    /// Posts a webhook to one node after another until it is acknowledged.
-    async fn deliver(&self, first_node: usize, body: &Value) {
+    /// Posts a webhook until it is acknowledged.
+    async fn deliver(&self, first_attempt: usize, body: &Value) {
         let id = self.env.random.uuid();
-        for node in self.nodes.iter().cycle().skip(first_node) {
+        for attempt in first_attempt.. {
             if self.stopped() != Some(Adapter::Custom) {
-                let request = self.http.post(format!("http://{node}/channels/custom"));
+                let address = (self.webhook_address)(attempt);
+                let request = self.http.post(format!("http://{address}/channels/custom"));
                 let body = body.to_string().into_bytes();
                 let request = signing::sign(request, SIGNING_KEY, &id, self.now_s(), body);
                 let response = request.timeout(WEBHOOK_TIMEOUT).send().await;
@@ -285,8 +306,16 @@ impl Provider {
             }
         };
         ensure!(!self.state.borrow().refuses(adapter, node), "unreachable");
+        if let Some(chat) = body["chat_id"].as_str()
+            && self.behavior.has_limits
+            && self.log.lock().exceeds_limits(chat, self.checker.now_us())
+        {
+            self.log.lock().rate_limited += 1;
+            let refusal = json!({"ok": false, "error_code": 429, "parameters": {"retry_after": 1}});
+            return Ok(Response::builder().status(429).body(refusal.to_string())?);
+        }
         let result = match method {
-            "ping" | "getMe" => json!({}),
+            "ping" | "getMe" | "getWebhookInfo" => json!({}),
             "message" => self.send(adapter, node, &body, "recipient").await?,
             "sendMessage" => self.send(adapter, node, &body, "chat_id").await?,
             "getUpdates" => self.poll(node, &body).await?,
@@ -310,7 +339,7 @@ impl Provider {
             log.outbound.push(logged);
             log.senders.insert(node);
         }
-        sleep(self.answer_delay).await;
+        sleep(self.behavior.answer_delay).await;
         Ok(json!({}))
     }
 

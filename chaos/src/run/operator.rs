@@ -4,13 +4,11 @@
 //! Every drained node is resumed before the results are checked. The scenario schedules these
 //! actions.
 
-use std::process::{Output, Stdio};
+use std::process::Output;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use tokio::time::timeout;
-
 use super::ScenarioRun;
+use crate::cli::Cli;
 use crate::faults::Roles;
 use crate::metrics::DrainOutcome;
 use crate::scenario::FaultAction;
@@ -105,20 +103,16 @@ impl ScenarioRun<'_> {
 
     /// Runs an `antiphon` command that must succeed.
     pub(super) async fn require_command(&self, args: &[&str]) -> anyhow::Result<()> {
-        let output = self.command_output(args).await?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "`antiphon {}` failed: {stderr}", args.join(" "));
-        Ok(())
+        self.cli().require(args).await
     }
 
     /// Runs an `antiphon` command against all nodes and returns its output.
     pub(super) async fn command_output(&self, args: &[&str]) -> anyhow::Result<Output> {
-        let addresses = self.injector.cluster.urls();
-        let mut command = self.network.observer_placement().run(&self.options.antiphon);
-        command.args(args).args(["--addr", &addresses]);
-        command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
-        command.stdin(Stdio::null()).kill_on_drop(true);
-        let ended = timeout(self.data_timeout() + RESPONSE_TIMEOUT, command.output()).await;
-        Ok(ended.with_context(|| format!("`antiphon {}` timed out", args.join(" ")))??)
+        self.cli().output(args).await
+    }
+
+    fn cli(&self) -> Cli {
+        let limit = self.data_timeout() + RESPONSE_TIMEOUT;
+        Cli::new(&self.options.antiphon, self.network, &self.injector.cluster, limit)
     }
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
+use parking_lot::Mutex;
 
 use super::tun;
 
@@ -24,7 +25,7 @@ const DEVICE: &str = "wan0";
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
-    address: Ipv4Addr,
+    address: Mutex<Ipv4Addr>,
 }
 
 impl Namespace {
@@ -36,7 +37,7 @@ impl Namespace {
     pub fn create(label: &str, address: Ipv4Addr) -> anyhow::Result<(Self, OwnedFd)> {
         let name = format!("{PREFIX}{}-{label}", std::process::id());
         ip(&["netns", "add", &name])?;
-        let made = Self { name, address };
+        let made = Self { name, address: Mutex::new(address) };
         let device = made.device()?;
         let cidr = format!("{address}/16");
         let name = made.name.as_str();
@@ -48,7 +49,18 @@ impl Namespace {
 
     /// Returns the IP address of the namespace's device.
     pub fn address(&self) -> Ipv4Addr {
-        self.address
+        *self.address.lock()
+    }
+
+    /// Replaces the IP address of the namespace's device.
+    ///
+    /// # Errors
+    /// Fails if `ip` does.
+    pub fn set_address(&self, address: Ipv4Addr) -> anyhow::Result<()> {
+        ip(&["-n", &self.name, "-4", "addr", "flush", "dev", DEVICE])?;
+        ip(&["-n", &self.name, "addr", "add", &format!("{address}/16"), "dev", DEVICE])?;
+        *self.address.lock() = address;
+        Ok(())
     }
 
     /// Returns the command prefix that runs a program in this namespace. The prefix execs the

@@ -33,6 +33,7 @@ const DESTINATION: std::ops::Range<usize> = 16..20;
 /// A handle to the switch thread, which runs until the handle is dropped.
 pub struct Switch {
     links: Arc<Mutex<Links>>,
+    by_address: Arc<Mutex<BTreeMap<Ipv4Addr, EndpointId>>>,
     ends: Vec<EndpointId>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -41,7 +42,7 @@ pub struct Switch {
 struct SwitchLoop {
     links: Arc<Mutex<Links>>,
     devices: Vec<OwnedFd>,
-    by_address: BTreeMap<Ipv4Addr, EndpointId>,
+    by_address: Arc<Mutex<BTreeMap<Ipv4Addr, EndpointId>>>,
     began: Instant,
     stop: Arc<AtomicBool>,
 }
@@ -61,21 +62,30 @@ impl Switch {
         let stop = Arc::new(AtomicBool::new(false));
         let ends: Vec<EndpointId> = (0..machines.len()).map(EndpointId).collect();
         let addresses = machines.iter().map(|(address, _)| *address);
+        let by_address = BTreeMap::from_iter(addresses.zip(ends.iter().copied()));
+        let by_address = Arc::new(Mutex::new(by_address));
         let switch_loop = SwitchLoop {
             links: links.clone(),
-            by_address: addresses.zip(ends.iter().copied()).collect(),
+            by_address: by_address.clone(),
             devices: machines.into_iter().map(|(_, device)| device).collect(),
             began: Instant::now(),
             stop: stop.clone(),
         };
         let thread = std::thread::Builder::new().name("switch".to_owned());
         let thread = thread.spawn(move || switch_loop.run())?;
-        Ok(Self { links, ends, stop, thread: Some(thread) })
+        Ok(Self { links, by_address, ends, stop, thread: Some(thread) })
     }
 
     /// Returns the endpoints, in the order of the machines passed to `start`.
     pub fn ends(&self) -> &[EndpointId] {
         &self.ends
+    }
+
+    /// Gives an endpoint another address. Packets for its previous one are dropped.
+    pub fn set_address(&self, end: EndpointId, address: Ipv4Addr) {
+        let mut by_address = self.by_address.lock();
+        by_address.retain(|_, owner| *owner != end);
+        by_address.insert(address, end);
     }
 
     /// Configures one direction of a link.
@@ -156,11 +166,12 @@ impl SwitchLoop {
     /// Routes a packet onto its link. Packets for unknown destinations, such as multicast, are
     /// dropped.
     fn route(&self, from: EndpointId, packet: &[u8]) {
-        let Some(to) = destination(packet).and_then(|to| self.by_address.get(&to)) else {
+        let to = destination(packet).and_then(|to| self.by_address.lock().get(&to).copied());
+        let Some(to) = to else {
             return;
         };
         let now_ns = self.now_ns();
-        self.links.lock().send(now_ns, from, *to, packet.to_vec());
+        self.links.lock().send(now_ns, from, to, packet.to_vec());
     }
 }
 

@@ -8,8 +8,14 @@
 # DIRECTORY/ca.pem is the CA certificate. DIRECTORY/users lists the users, whose password is `secret`.
 #
 # `run_mail_servers DIRECTORY` starts stopped servers again, with their mail. They inherit the variables of libfaketime.
+# `configure_mail_servers` takes the arguments of `start_mail_servers`, and only writes the files.
 
 start_mail_servers() {
+    configure_mail_servers "$@"
+    run_mail_servers "$1"
+}
+
+configure_mail_servers() {
     local dir=$1 port=$2 address=${3:-127.0.0.1} inherited="LD_PRELOAD FAKETIME FAKETIME_DONT_FAKE_MONOTONIC"
     mkdir -p "$dir"/{postfix,queue,data,mail}
     chmod 755 "$dir"
@@ -112,7 +118,6 @@ EOF
         echo "$address:$((port + 4)) inet n - n - - smtpd -o smtpd_tls_wrappermode=yes"
     } >"$dir/postfix/master.cf"
     postconf -c "$dir/postfix" -F '*/*/chroot=n'
-    run_mail_servers "$dir"
 }
 
 run_mail_servers() {

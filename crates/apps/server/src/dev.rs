@@ -29,7 +29,7 @@ use crate::start::{Node, RunMode, archive_options, run_with_archive_options};
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING_CONFIG;
 pub use platform::memory::MEMORY_ROOT;
-pub use wan::{RoundTrips, WanLinks, delayed, one_way};
+pub use wan::{RoundTrips, WanLinks, delayed};
 
 /// The name and region of each site, in the order of node IDs and ports.
 pub const SITES: [(&str, &str); 3] =

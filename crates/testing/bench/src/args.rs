@@ -61,6 +61,18 @@ pub enum BenchCommand {
     /// Reports the solver's time, broken rules, paid hours against a lower bound, the night hours
     /// saved by planning across sites, and each day's service level in simulated time.
     Schedule(BenchScheduleArgs),
+    /// Draw the plots of the manual's performance page from the JSON output of other benchmarks.
+    Plot(BenchPlotArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct BenchPlotArgs {
+    /// The directory that has the reports, one in each line of `NAME.jsonl`. The names are `balance`,
+    /// `distance`, `desks`, `peers` and `memory`. A missing file is skipped.
+    pub reports: PathBuf,
+    /// The directory that receives `NAME.svg`.
+    #[arg(long, default_value = "docs/images", value_name = "DIR")]
+    pub out: PathBuf,
 }
 
 #[derive(Debug, Args)]
@@ -235,9 +247,9 @@ pub struct BenchCompanyArgs {
     /// Number of open wallboards.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     pub wallboards: u32,
-    /// Put a round-trip time of 200 ms between the sites.
-    #[arg(long)]
-    pub wan: bool,
+    /// Put this round-trip time between the sites. The targets for distant sites are for 200.
+    #[arg(long, default_value_t = 0, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=600))]
+    pub round_trip_ms: u64,
     /// Measurement time in seconds, after all clients have connected.
     #[arg(long, default_value_t = 1_800, value_parser = clap::value_parser!(u32).range(1..=43_200))]
     pub seconds: u32,

@@ -2,7 +2,7 @@
 //!
 //! `cluster` starts three nodes with the tickets of the history benchmark. The chats, their schedule
 //! and the samples of each minute are those of the soak benchmark. Staff use the console's protocol:
-//! `script` has the console's requests, `page` sends them, and `desk` and `supervisor` decide when.
+//! `console_page` has the console's requests, `page` opens pages, and `desk` and `supervisor` use them.
 //! `mailbox` is the mail server, and `audit` looks for lost mail at the end. `actions` counts what each
 //! of those requests costs.
 
@@ -12,7 +12,6 @@ mod cluster;
 mod desk;
 mod mailbox;
 mod page;
-mod script;
 mod supervisor;
 mod wan;
 
@@ -24,6 +23,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use cli_core::latency::{LatencyHistogram, Percentiles};
 use client::api::GetStatusRequest;
+use console_page::script::{self, Script};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use platform::{AbortOnDrop, Executor};
@@ -34,7 +34,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::desk::Desk;
 use self::mailbox::Mailbox;
 use self::page::{Page, Site};
-use self::script::Script;
 use crate::args::{BenchCompanyArgs, BenchSoakArgs};
 use crate::soak::state::{Soak, SoakState};
 use crate::soak::{self, Minute, SoakReport, customer, round, routing_config};
@@ -57,6 +56,7 @@ const REPLY: &str = "TicketService/ReplyToTicket";
 #[derive(Clone, Debug, Serialize)]
 pub struct CompanyReport {
     pub tickets: u32,
+    pub round_trip_ms: u64,
     pub seconds: u32,
     /// The fewest desks that were connected at any time.
     pub desks_min: usize,
@@ -133,7 +133,7 @@ struct Latencies {
 }
 
 /// What the benchmark's tasks share.
-struct Company {
+pub struct Company {
     /// The chats, and the counts of all errors.
     soak: Arc<Soak>,
     script: Script,
@@ -151,18 +151,6 @@ impl Company {
             latencies: Mutex::default(),
             desks,
         }))
-    }
-
-    fn record(&self, method: &str, latency: Duration, bytes: usize) {
-        let mut latencies = self.latencies.lock();
-        latencies.bytes += bytes;
-        if INBOX_SERVICES.iter().any(|service| method.starts_with(service)) {
-            latencies.inbox.record(latency);
-            if method != REPLY {
-                latencies.reads.record(latency);
-            }
-        }
-        latencies.by_method.entry(method.to_owned()).or_default().record(latency);
     }
 }
 
@@ -202,15 +190,14 @@ async fn work(
         // These are the assignees of the loaded tickets.
         let user = format!("agent-{index}");
         let agent = Some(routing_config::agent_id(index));
-        Page::join(&Site::of(cluster, index), company, user, agent).await
+        Site::of(cluster, index).join(company, user, agent).await
     });
     let pages: Vec<Page> = stream::iter(sign_ins).buffered(SIGN_INS_MAX).try_collect().await?;
     for index in 0..args.wallboards as usize {
-        let page =
-            Page::join(&Site::of(cluster, index), company, format!("board-{index}"), None).await?;
+        let page = Site::of(cluster, index).join(company, format!("board-{index}"), None).await?;
         tasks.push(executor.spawn("wallboard", supervisor::show_wallboard(page)).abort_on_drop());
     }
-    let analyst = Page::join(&Site::of(cluster, 0), company, "analyst".to_owned(), None).await?;
+    let analyst = Site::of(cluster, 0).join(company, "analyst".to_owned(), None).await?;
     let mut desks = Vec::new();
     for (index, page) in pages.into_iter().enumerate() {
         let desk = Arc::new(Desk::new(page, index));
@@ -285,6 +272,7 @@ async fn measure(
     });
     Ok(CompanyReport {
         tickets: args.tickets,
+        round_trip_ms: args.round_trip_ms,
         seconds: args.seconds,
         desks_min: chats.agents_min,
         chats_min: chats.customers_min,
@@ -338,9 +326,12 @@ pub fn lines(report: &CompanyReport) -> Vec<String> {
         ),
         format!("delivery      p99 {:.1} ms (target: below 150 ms)", report.delivery_p99_ms),
         format!("inbox         p99 {:.1} ms (target: below 200 ms)", report.inbox_p99_ms),
-        format!("  reads       p99 {:.1} ms (target with --wan: below 200 ms)", report.read_p99_ms),
         format!(
-            "  replies     p99 {:.1} ms (target with --wan: below 800 ms)",
+            "  reads       p99 {:.1} ms (target at distance: below 200 ms)",
+            report.read_p99_ms
+        ),
+        format!(
+            "  replies     p99 {:.1} ms (target at distance: below 800 ms)",
             report.reply_p99_ms
         ),
         format!(

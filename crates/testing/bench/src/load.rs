@@ -18,7 +18,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use hyper_util::rt::TokioIo;
 use platform::real::Tcp;
-use platform::{AbortOnDrop, Executor, Network};
+use platform::{AbortOnDrop, Executor, Network as _};
 use testkit::bearer::{AuthChannel, with_token};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -120,26 +120,17 @@ pub async fn connect(
     token: &str,
     connections: usize,
 ) -> anyhow::Result<Vec<AuthChannel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let mut channels = Vec::new();
     for _ in 0..connections.max(1) {
-        channels.push(connect_over(Arc::new(Tcp), address, token).await?);
+        let address = address.to_owned();
+        let connector = tower::service_fn(move |_: Uri| {
+            let address = address.clone();
+            async move { Tcp.dial(&address).await.map(TokioIo::new) }
+        });
+        channels.push(with_token(endpoint.connect_with_connector(connector).await?, token));
     }
     Ok(channels)
-}
-
-/// Opens one connection over `network`.
-pub async fn connect_over(
-    network: Arc<dyn Network>,
-    address: &str,
-    token: &str,
-) -> anyhow::Result<AuthChannel> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    let address = address.to_owned();
-    let connector = tower::service_fn(move |_: Uri| {
-        let (network, address) = (network.clone(), address.clone());
-        async move { network.dial(&address).await.map(TokioIo::new) }
-    });
-    Ok(with_token(endpoint.connect_with_connector(connector).await?, token))
 }
 
 async fn attach_one(

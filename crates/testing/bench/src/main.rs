@@ -30,6 +30,7 @@ mod import;
 mod load;
 mod messages;
 mod overload;
+mod plot;
 mod reports;
 mod scale;
 mod schedule;
@@ -127,6 +128,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         BenchCommand::Balance(args) => run_balance(&args),
         BenchCommand::Actions(args) => run_actions(&args),
         BenchCommand::Schedule(args) => print(&schedule::run(&args)?, args.output, schedule::lines),
+        BenchCommand::Plot(args) => plot::run(&args),
     }
 }
 

@@ -60,6 +60,8 @@ pub struct Minute {
     pub generator_cpus: f64,
     /// The resident set size of each node.
     pub rss_mib: Vec<f64>,
+    /// The part of it that no file backs. The system can reclaim the rest.
+    pub rss_anon_mib: Vec<f64>,
 }
 
 /// The result of the soak benchmark.
@@ -257,6 +259,9 @@ async fn sample(cluster: &LocalCluster, soak: &Soak, began: Instant, seconds: u3
             server_cpus: round((cpu.0 - cpu_before.0) / length_s),
             generator_cpus: round((cpu.1 - cpu_before.1) / length_s),
             rss_mib: usage::rss_mib_by_node(cluster),
+            rss_anon_mib: (0..cluster.nodes.len())
+                .map(|node| cluster.pid(node).map_or(0.0, usage::anonymous_rss_mib))
+                .collect(),
         };
         eprintln!("{}", minute_line(&minute));
         minutes.push(minute);
@@ -288,7 +293,7 @@ pub fn round(value: f64) -> f64 {
 /// Formats the measurements of one minute.
 pub fn minute_line(minute: &Minute) -> String {
     format!(
-        "{:>5} s  {} delivered   {}   {} assigned   {} errors   CPUs {:.2} + {:.2}   RSS {:.0?} MiB",
+        "{:>5} s  {} delivered   {}   {} assigned   {} errors   CPUs {:.2} + {:.2}   RSS {:.0?} MiB, anonymous {:.0?}",
         minute.end_s,
         minute.delivered,
         format_latency(&minute.delivery_ms),
@@ -296,7 +301,8 @@ pub fn minute_line(minute: &Minute) -> String {
         minute.errors,
         minute.server_cpus,
         minute.generator_cpus,
-        minute.rss_mib
+        minute.rss_mib,
+        minute.rss_anon_mib
     )
 }
 

@@ -359,6 +359,11 @@ impl LocalCluster {
         Ok(())
     }
 
+    /// Sets the IP address of the node that `recreate` or `replace` starts at this index.
+    pub fn set_replacement_ip(&mut self, at: usize, ip: IpAddr) {
+        self.nodes[at].location.ip = Some(ip);
+    }
+
     /// Kills a node, abandons its data and joins a new node at the same index, under the next
     /// unused name. Calls `prepare_dir` with the new node's directory before anything is written to
     /// it.

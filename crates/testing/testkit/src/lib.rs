@@ -6,6 +6,7 @@
 //! | [`cell`], [`group`] | one cell with its actors, on a fake Raft group |
 //! | [`large_routing`] | a routing configuration with many queues and agents |
 //! | [`canaries`] | a search for user data in logs and other output |
+//! | [`chart`] | line and scatter charts as SVG |
 //! | [`damage`] | a byte of a data file to corrupt |
 //! | [`allocator`] | an allocator that counts live bytes |
 //! | [`reference`](mod@reference) | a check that a generated documentation page is current |
@@ -17,6 +18,7 @@ pub mod allocator;
 pub mod bearer;
 pub mod canaries;
 pub mod cell;
+pub mod chart;
 pub mod cluster;
 pub mod damage;
 pub mod group;

@@ -31,11 +31,6 @@ const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNKS_MAX: usize = 1_024;
 
 /// Returns the one-way delay between two sites.
-#[must_use]
-pub fn one_way(from: &str, to: &str) -> Duration {
-    delay_of(&ROUND_TRIPS_MS, from, to)
-}
-
 fn delay_of(round_trips: &RoundTrips, from: &str, to: &str) -> Duration {
     let pair = |(a, b, _): &&(&str, &str, u64)| (*a, *b) == (from, to) || (*b, *a) == (from, to);
     let round_trip = round_trips.iter().find(pair).map_or(0, |(_, _, ms)| *ms);
@@ -205,8 +200,8 @@ mod tests {
 
     #[test]
     fn delay_is_half_of_the_round_trip_in_both_directions() {
-        assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
-        assert_eq!(one_way("fra", "fra"), Duration::ZERO);
+        assert_eq!(delay_of(&ROUND_TRIPS_MS, "iad", "fra"), Duration::from_millis(45));
+        assert_eq!(delay_of(&ROUND_TRIPS_MS, "fra", "fra"), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]

@@ -200,7 +200,7 @@ impl Bench {
 
     async fn join(&self, site: &Site, index: usize) -> anyhow::Result<Page> {
         let agent = Some(routing_config::agent_id(index));
-        Page::join(site, &self.company, format!("agent-{index}"), agent).await
+        site.join(&self.company, format!("agent-{index}"), agent).await
     }
 
     async fn sign_in(&mut self, site: &Site, index: usize) -> anyhow::Result<Desk> {
@@ -208,7 +208,7 @@ impl Bench {
         let agent = Some(routing_config::agent_id(index));
         let signing_in = async {
             let started = Instant::now();
-            let page = Page::sign_in(site, &company, format!("agent-{index}"), agent).await?;
+            let page = site.sign_in(&company, format!("agent-{index}"), agent).await?;
             let desk = open_desk(env, page).await;
             Ok((started.elapsed(), desk))
         };

@@ -44,7 +44,8 @@ pub async fn start(
     executor: &Executor,
 ) -> anyhow::Result<(LocalCluster, Wan)> {
     let (root, tickets) = (dir.path().canonicalize()?, args.tickets);
-    let suffix = if args.wan { "-wan" } else { "" };
+    let is_wan = args.round_trip_ms > 0;
+    let suffix = if is_wan { "-wan" } else { "" };
     let (running, saved) = (root.join("run"), root.join(format!("loaded-{tickets}{suffix}")));
     let routing = root.join(ROUTING_FILE);
     std::fs::write(&routing, routing_toml(SITES.len(), SITES.len()))?;
@@ -55,12 +56,12 @@ pub async fn start(
     let mut locations = Vec::new();
     for ((site, region), host) in SITES.into_iter().zip(1..) {
         let ip = Ipv4Addr::new(127, 0, 74, host).into();
-        let relay = if args.wan { wan.add_relay(ip, executor).await? } else { String::new() };
+        let relay = if is_wan { wan.add_relay(ip, executor).await? } else { String::new() };
         locations.push(NodeLocation { advertise_peer: relay, ..location(site, region, ip) });
     }
     let cluster_setup = ClusterSetup {
         locations,
-        profile: args.wan.then(|| "global".to_owned()),
+        profile: is_wan.then(|| "global".to_owned()),
         routing_config: Some(routing),
         overrides: vec!["limits.connection_age_s=86400".to_owned()],
         ..ClusterSetup::default()
@@ -88,7 +89,7 @@ pub async fn start(
             std::fs::rename(&partial, &saved)?;
         }
     }
-    wan.start_delay();
+    wan.start_delay(Duration::from_millis(args.round_trip_ms));
     for node in 0..cluster.nodes.len() {
         cluster.serve(node)?;
     }

@@ -37,7 +37,7 @@ use crate::soak::state::{Failure, RETRY_DELAY};
 const ACTIONS_MAX: usize = 1_024;
 /// The time in which an agent notices an offer or a mail.
 const REACTION_TIME: Duration = Duration::from_secs(1);
-/// The time in which an agent reads a mail and writes the answer.
+/// The time in which an agent reads a mail and writes the answer. Its draft is saved once.
 const WRITING_TIME: Duration = Duration::from_secs(2);
 /// One in this many desks shows the unassigned tickets, and answers mail.
 const MAIL_DESK_RATIO: usize = 10;
@@ -126,6 +126,7 @@ impl Desk {
         self.page.perform(&self.script().open_view, Variables::new()).await;
         let known = self.page.perform(&self.script().open_mail, known).await;
         sleep(WRITING_TIME).await;
+        let known = self.page.perform(&self.script().save_draft, known).await;
         let known = self.page.perform(&self.script().answer_mail, known).await;
         if known.contains_key("answered") {
             self.page.company.mailbox.log.lock().acknowledged.insert(mail);

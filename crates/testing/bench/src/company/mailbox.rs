@@ -75,6 +75,8 @@ pub fn variables_of(mail: usize, ticket_id: &str) -> Variables {
         "nextTicketId": ticket_id,
         "address": address(mail),
         "html": format!("<div>{}</div>", reply_text(mail)),
+        "account": ACCOUNT,
+        "draft": json!({"text": reply_text(mail)}).to_string(),
     }))
 }
 

@@ -23,7 +23,7 @@ pub async fn show_wallboard(page: Page) {
     tokio::join!(
         page.perform(&script.open_wallboard, Variables::new()),
         page.follow_changes(&|_| {}),
-        page.follow(&script.statistics, &|_| {}),
+        page.follow(&script.statistics, &|_| {}, &|| {}),
         page.poll(&script.polls),
     );
 }

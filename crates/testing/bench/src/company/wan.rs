@@ -10,8 +10,6 @@ use platform::{AbortOnDrop, BoxConn, Executor, Network as _};
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 
-/// The round-trip time between any two sites.
-pub const ROUND_TRIP: Duration = Duration::from_millis(200);
 const PEER_PORT: u16 = 7401;
 const RELAY_PORT: u16 = 7411;
 
@@ -44,8 +42,8 @@ impl Wan {
     }
 
     /// Delays the connections that are opened from now on.
-    pub fn start_delay(&self) {
-        self.delay.send_replace(ROUND_TRIP / 2);
+    pub fn start_delay(&self, round_trip: Duration) {
+        self.delay.send_replace(round_trip / 2);
     }
 }
 

@@ -123,7 +123,7 @@ impl Bench {
         let page = &*desk.page;
         let script = &page.company.script.desk;
         let failed = |failure: crate::soak::state::Failure| anyhow!("{}", failure.message);
-        let mut session = page.stream(&script.session).await.map_err(failed)?;
+        let mut session = page.stream(&script.session).await?;
         let Some(Response::Welcome(welcome)) = next_response(&mut session).await.map_err(failed)?
         else {
             bail!("the agent's session did not begin");

@@ -3,12 +3,16 @@
 //! The browser test `tests/console/requests.spec.js` fails if that file and the console differ. In a
 //! request, a string that starts with `$` names a variable.
 
+#![allow(missing_docs, reason = "the fields are the keys of that file")]
+
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use public_schemas::SCHEMAS;
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::Failure;
 
 /// The values of variables, by their names without the `$`.
 pub type Variables = BTreeMap<String, Value>;
@@ -29,16 +33,23 @@ pub struct Method {
     pub path: String,
 }
 
-impl TryFrom<String> for Method {
-    type Error = String;
-
-    fn try_from(name: String) -> Result<Self, String> {
+impl Method {
+    /// Looks a method up in the API's schemas.
+    pub fn find(name: &str) -> Result<Self, Failure> {
         let suffix = format!(".{name}");
         let mut rpcs = SCHEMAS.iter().flat_map(|schema| schema.rpcs);
         match rpcs.find(|rpc| rpc.path.ends_with(&suffix)) {
-            Some(rpc) => Ok(Self { name, path: rpc.path.to_owned() }),
-            None => Err(format!("the API has no method {name}")),
+            Some(rpc) => Ok(Self { name: name.to_owned(), path: rpc.path.to_owned() }),
+            None => Err(Failure::new("UNIMPLEMENTED", &format!("the API has no method {name}"))),
         }
+    }
+}
+
+impl TryFrom<String> for Method {
+    type Error = Failure;
+
+    fn try_from(name: String) -> Result<Self, Failure> {
+        Self::find(&name)
     }
 }
 
@@ -74,6 +85,7 @@ pub struct DeskScript {
     pub go_ready: Action,
     pub open_view: Action,
     pub open_mail: Action,
+    pub save_draft: Action,
     pub answer_mail: Action,
     pub search: Action,
     pub see_offer: Action,
@@ -113,7 +125,7 @@ pub struct Script {
 impl Script {
     /// Parses the file. Fails if it names a method that the API lacks.
     pub fn load() -> anyhow::Result<Self> {
-        let parsed = serde_json::from_str(include_str!("../../console-requests.json"));
+        let parsed = serde_json::from_str(include_str!("../console-requests.json"));
         parsed.context("console-requests.json is invalid")
     }
 }

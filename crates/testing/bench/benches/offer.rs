@@ -30,8 +30,6 @@ use types::routing_config::{AgentCost, Residency, RoutingConfig, VersionedRoutin
 use whatif::SteadyState as _;
 use whatif::workload::{ContactProfile, Workload};
 
-mod chart;
-
 const AGENTS: [u32; 3] = [10, 100, 1_000];
 const WAITING: [u64; 4] = [10, 100, 1_000, 10_000];
 /// Maximum number of offers per batch.
@@ -213,18 +211,12 @@ fn off_duty() -> AgentStatus {
     AgentStatus::NotReady { reason: "off duty".into() }
 }
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "the chart needs raw timings, which criterion does not expose"
-)]
 fn bench_offers(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("offer");
     group
         .sample_size(20)
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(3));
-    let mut costs = Vec::new();
     for agents in AGENTS {
         for waiting in WAITING {
             let bench = RefCell::new(BenchCell::new(agents, waiting));
@@ -232,7 +224,6 @@ fn bench_offers(criterion: &mut Criterion) {
             let batch_size = bench.borrow().batch_size();
             group.throughput(Throughput::Elements(batch_size as u64));
             let made = RefCell::new(Vec::<Vec<Event>>::new());
-            let durations = RefCell::new(Vec::new());
             group.bench_function(id, |bencher| {
                 bencher.iter_batched(
                     || {
@@ -245,26 +236,17 @@ fn bench_offers(criterion: &mut Criterion) {
                     |entries| {
                         let cell = &mut bench.borrow_mut().cell;
                         let mut made = made.borrow_mut();
-                        let started = std::time::Instant::now();
                         for (index, entry) in &entries {
                             made.push(cell.apply(*index, entry).events);
                         }
-                        durations.borrow_mut().push(started.elapsed());
                         entries
                     },
                     BatchSize::PerIteration,
                 );
             });
-            costs.extend(chart::OfferTiming::from_durations(
-                agents.into(),
-                waiting,
-                durations.into_inner(),
-                batch_size,
-            ));
         }
     }
     group.finish();
-    chart::draw(&costs);
 }
 
 /// Spreads the agents over three tiers, where a higher tier costs more for another cell to use.

@@ -1,0 +1,314 @@
+//! A company's bad week: one run that has everything at once, with default settings.
+//!
+//! The cluster has a `history` of tickets. Customers `chat` or are `correspondents`, and each agent has
+//! a `desk`. The outside `parties` are real programs. The seed decides the `plan`, by which the `faults`
+//! hit the servers and the `events` hit the `company`. The `ledger` records what people did and saw, and
+//! judges the run by that.
+
+mod chat;
+mod company;
+mod correspondents;
+mod desk;
+mod events;
+mod faults;
+mod history;
+mod ledger;
+mod office;
+mod operator;
+mod parties;
+mod plan;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures::future::{join_all, try_join_all};
+use platform::Random;
+use sim::checker::Checker;
+use tempfile::TempDir;
+use testkit::cluster::{ClusterSetup, LocalCluster};
+use tokio::time::{Instant, sleep};
+
+use self::company::Company;
+use self::faults::Servers;
+pub use self::ledger::WeekMetrics;
+use self::ledger::{Ledger, Places};
+use self::office::{Office, Site};
+use self::operator::Operator;
+pub use self::parties::missing_prerequisite;
+use self::parties::{Browser, GrpcClient, PublicName};
+use self::plan::{Day, Event};
+use crate::admin::Admin;
+use crate::faults::FaultInjector;
+use crate::machine;
+use crate::network::TestNetwork;
+use crate::report::ScenarioReport;
+use crate::run::{Options, print_event};
+use crate::scenario::{self, Scenario};
+
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the last answers may take without any of them arriving. A message on the messenger waits
+/// five minutes for an assignee who is absent, but by then every agent has signed in again.
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A run in progress.
+struct Week<'a> {
+    scenario: &'a Scenario,
+    company: &'a Company,
+    operator: &'a Operator,
+    /// The run's temporary directory.
+    dir: &'a Path,
+}
+
+/// Runs the week. The logs and the ledger go into `out`, even if it fails.
+///
+/// # Errors
+/// Fails if the cluster cannot be started. Later failures are violations in the report.
+pub async fn run(
+    scenario: &Scenario,
+    size: &scenario::Week,
+    options: &Options,
+    out: &Path,
+) -> anyhow::Result<ScenarioReport> {
+    std::fs::create_dir_all(out)?;
+    let network = TestNetwork::wan(scenario)?;
+    let temporary = TempDir::with_prefix(format!("antiphon-chaos-{}-", std::process::id()))?;
+    let dir = temporary.path();
+    let clock = Checker::real_time();
+    let injector = start_cluster(scenario, size, options, &network, dir).await?;
+    let admin = Admin::new(network.observer.env(), &injector.cluster).await?;
+    let name = PublicName::start(&network, &admin, scenario, dir).await?;
+    let site = |at: usize| Site {
+        name: scenario.sites[at].clone(),
+        executor: network.client_runtimes[at].executor().clone(),
+        resolver: name.resolver(at),
+    };
+    let sites = Vec::from_iter((0..scenario.sites.len()).map(site));
+    let pause = Duration::from_millis(scenario.load.pause_ms);
+    let office = Office::new(Ledger::new(&clock), Random::from_seed(scenario.seed), sites, pause)?;
+    let operator = Operator::new(&office, admin, &options.antiphon, &network, &injector.cluster);
+    let company = Company::open(&office, size, &operator.admin(), &network, &clock, dir).await?;
+    let mut servers = Servers { injector, network: &network, name: &name, clock };
+
+    let week = Week { scenario, company: &company, operator: &operator, dir };
+    if let Err(error) = Box::pin(week.live(&mut servers, out)).await {
+        office.violation(format!("the week has ended early: {error:#}"));
+    }
+    let mut report = ScenarioReport::new(scenario);
+    let mut log = office.take_log();
+    report.clients = log.calls();
+    report.violation_details = log.violations;
+    let logs = servers.injector.logs().into_iter().chain(company.logs());
+    for (name, text) in logs.chain([("clients".to_owned(), log.text)]) {
+        std::fs::write(out.join(format!("{name}.log")), text)?;
+    }
+    office.ledger.judge(out, &mut report)?;
+    report.violations = report.violation_details.len();
+    report.check_limits(scenario);
+    Ok(report)
+}
+
+async fn start_cluster<'a>(
+    scenario: &'a Scenario,
+    size: &scenario::Week,
+    options: &Options,
+    network: &'a TestNetwork,
+    dir: &Path,
+) -> anyhow::Result<FaultInjector<'a>> {
+    let machines = machine::create_all(scenario, dir)?;
+    let routing = dir.join("routing.toml");
+    std::fs::write(&routing, company::routing_config(&scenario.sites, size))?;
+    let mut locations = network.placements(scenario);
+    for (location, machine) in locations.iter_mut().zip(&machines) {
+        location.env = machine.env();
+    }
+    let setup = ClusterSetup {
+        locations,
+        overrides: scenario.set.clone(),
+        profile: Some(scenario.profile.clone()),
+        routing_config: Some(routing),
+        ..ClusterSetup::default()
+    };
+    let cluster = LocalCluster::start(&options.antiphon, dir, &setup).await?;
+    Ok(FaultInjector::new(cluster, network, machines, scenario))
+}
+
+impl Week<'_> {
+    fn office(&self) -> &Office {
+        &self.company.office
+    }
+
+    fn ledger(&self) -> &Ledger {
+        &self.office().ledger
+    }
+
+    fn announce(&self, what: &str) {
+        print_event(self.ledger().now_us(), what);
+        self.office().note(what);
+    }
+
+    /// Returns how long a site is slow or dead, and how long a channel is down.
+    fn fault_duration(&self) -> Duration {
+        Duration::from_secs_f64(self.scenario.after_s)
+    }
+
+    async fn live(&self, servers: &mut Servers<'_>, out: &Path) -> anyhow::Result<()> {
+        self.import_history(servers).await?;
+        let worked = tokio::select! {
+            biased;
+            worked = self.work(servers, out) => worked,
+            failed = self.company.correspondents.keep_receiving() => failed,
+            () = self.monitor_health() => Ok(()),
+        };
+        if let Err(error) = worked {
+            self.office().violation(format!("the work has ended early: {error:#}"));
+        }
+        self.company.close();
+        servers.network.clear_impairments();
+        let probes = self.probes(servers);
+        self.ledger()
+            .read_back(&probes.places(self))
+            .await
+            .context("cannot read everything back")?;
+        self.announce("everything was read back");
+        self.operator.run(&["verify"]).await;
+        for crash in servers.injector.crashed() {
+            self.office().violation(format!("a node has crashed: {}", crash.summary));
+        }
+
+        let cluster = &mut servers.injector.cluster;
+        cluster.destroy().await?;
+        cluster.restore(&self.backups()).await?;
+        self.announce("the backup is restored, on a new node");
+        self.operator.update(servers.network, &servers.injector.cluster);
+        let mut probes = self.probes(servers);
+        probes.admins.truncate(1);
+        probes.dirs.truncate(1);
+        self.ledger().read_restored(&probes.places(self)).await
+    }
+
+    fn backups(&self) -> PathBuf {
+        self.dir.join("backups")
+    }
+
+    /// Imports the history over a fast network, which only saves time.
+    async fn import_history(&self, servers: &Servers<'_>) -> anyhow::Result<()> {
+        servers.network.clear_impairments();
+        let export = self.dir.join("history.jsonl");
+        let tickets = self.company.size.tickets;
+        let random = &self.office().random;
+        history::write_export(&export, tickets, &self.scenario.sites, self.ledger(), random)?;
+        let cli = self.operator.cli();
+        cli.require(&["import", "antiphon", &export.to_string_lossy()]).await?;
+        std::fs::remove_file(export)?;
+        std::fs::create_dir(self.backups())?;
+        let backups = self.backups().display().to_string();
+        cli.require(&["backup", "configure", "--to", &backups, "--shared", "--every", "off"])
+            .await?;
+        self.operator.wait_until_healthy().await?;
+        servers.network.restore_links();
+        self.announce(&format!("{tickets} tickets are imported"));
+        Ok(())
+    }
+
+    /// Starts the people, lets every day pass, and waits for the last answers.
+    async fn work(&self, servers: &mut Servers<'_>, out: &Path) -> anyhow::Result<()> {
+        let admin = self.operator.admin();
+        let sites = self.scenario.sites.len();
+        let days = plan::days(self.scenario.seed, sites);
+        // The browser is where it is hardest: at the site that will be lost.
+        let site = days.iter().find_map(Day::lost_site).context("no site is lost")?;
+        self.company.hire(&admin).await?;
+        let browser = Browser::start(servers.name, &admin, site, self.ledger(), out).await?;
+        let other_site = (site + 1) % sites;
+        let grpc = GrpcClient::start(servers.name, &admin, other_site, self.ledger(), out).await?;
+        self.company.admit_customers(self.scenario.load.active, &admin);
+        self.announce("the company is at work");
+        sleep(Duration::from_secs_f64(self.scenario.before_s)).await;
+        for (day, number) in days.iter().zip(1..) {
+            self.announce(&format!("day {number}: {day:?}"));
+            self.pass_day(day, servers).await?;
+        }
+        self.office().is_closing.send_replace(true);
+        self.company.recall_first_shift().await?;
+        let (browser, grpc) = tokio::join!(browser.stop(), grpc.stop());
+        for error in [browser, grpc].into_iter().filter_map(Result::err) {
+            self.office().violation(format!("{error:#}"));
+        }
+        self.wait_for_answers().await;
+        Ok(())
+    }
+
+    async fn pass_day(&self, day: &Day, servers: &mut Servers<'_>) -> anyhow::Result<()> {
+        // The search for a customer's data needs every node, so it runs before and after the day.
+        let mut erased = None;
+        if day.events.iter().any(|(_, event)| *event == Event::Erasure) {
+            erased = Some(self.choose_for_erasure(servers).await?);
+        }
+        let events = day.events.iter().map(async |(start, event)| {
+            sleep(self.fault_duration().mul_f64(*start)).await;
+            self.ledger().event_began(&event.to_string());
+            self.happen(*event, erased.as_deref()).await.with_context(|| event.to_string())?;
+            self.ledger().event_ended(&event.to_string());
+            anyhow::Ok(())
+        });
+        let fault = try_join_all(day.fault.map(|fault| self.inflict(fault, servers)));
+        let (fault, events) = tokio::join!(fault, join_all(events));
+        for error in events.into_iter().filter_map(Result::err) {
+            self.office().violation(format!("{error:#}"));
+        }
+        fault?;
+        self.operator.wait_until_healthy().await?;
+        if erased.is_some() {
+            self.ledger().after_purge(&self.probes(servers).places(self)).await?;
+        }
+        Ok(())
+    }
+
+    async fn monitor_health(&self) {
+        loop {
+            let admin = self.operator.admin();
+            tokio::join!(self.ledger().poll_health(&admin), sleep(HEALTH_INTERVAL));
+        }
+    }
+
+    /// Waits until every customer has their answers and has left, or until nothing happens any more.
+    async fn wait_for_answers(&self) {
+        let mut least = usize::MAX;
+        let mut advanced_at = Instant::now();
+        while least > 0 && advanced_at.elapsed() < STALL_TIMEOUT {
+            let outstanding = self.ledger().outstanding() + self.company.visitors();
+            if outstanding < least {
+                least = outstanding;
+                advanced_at = Instant::now();
+            }
+            sleep(HEALTH_INTERVAL).await;
+        }
+        self.announce(&format!(
+            "the week is over, and {least} answers or visitors are outstanding"
+        ));
+    }
+
+    fn probes(&self, servers: &Servers<'_>) -> Probes {
+        let admin = self.operator.admin();
+        let at_node = |node: &String| Admin { nodes: vec![node.clone()], ..admin.clone() };
+        let nodes = servers.injector.cluster.nodes.iter();
+        Probes {
+            admins: admin.nodes.iter().map(at_node).collect(),
+            dirs: nodes.filter_map(|node| Some(node.data.parent()?.to_owned())).collect(),
+        }
+    }
+}
+
+/// A connection to each node, and its directory with its data and its log.
+struct Probes {
+    admins: Vec<Admin>,
+    dirs: Vec<PathBuf>,
+}
+
+impl Probes {
+    fn places<'a>(&'a self, week: &'a Week<'_>) -> Places<'a> {
+        let sites = &week.scenario.sites;
+        Places { admins: &self.admins, sites, dirs: &self.dirs }
+    }
+}

@@ -1,0 +1,128 @@
+//! What happens in the company during the week.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::correspondents::MAILBOX;
+use super::faults::Servers;
+use super::ledger::{Channel, DeskState, Subject};
+use super::office::text;
+use super::plan::Event;
+use super::{Week, chat};
+use crate::admin::{PATIENCE, POLL_INTERVAL};
+use crate::channels::Adapter;
+
+/// The time in which the visitors of a surge arrive.
+const SURGE_DURATION: Duration = Duration::from_secs(20);
+/// The shortest outage of a channel. The cluster may take 20 seconds to notice one.
+const OUTAGE_MIN: Duration = Duration::from_secs(30);
+
+fn account_of(channel: Channel) -> &'static str {
+    if channel == Channel::Mail { MAILBOX } else { Adapter::Telegram.name() }
+}
+
+impl Week<'_> {
+    /// Lets an event happen. `erased` identifies the customer of the day's erasure.
+    pub(super) async fn happen(&self, event: Event, erased: Option<&str>) -> anyhow::Result<()> {
+        match event {
+            Event::Surge(site) => {
+                let visitors = self.company.size.surge;
+                for _ in 0..visitors {
+                    self.company.start_chat(site, chat::visit(self.company.office.clone(), site));
+                    sleep(SURGE_DURATION / visitors as u32).await;
+                }
+            }
+            Event::ShiftChange(site) => self.company.change_shift(site).await?,
+            Event::DeadChannel(channel) => self.interrupt(channel).await?,
+            Event::AccountMoves(site, channel) => {
+                let chats = format!("web-{}", self.scenario.sites[site]);
+                self.move_accounts(&[&chats, account_of(channel)]).await?;
+            }
+            Event::AgentRemoved => {
+                let agent = self.company.dismiss_busiest().context("no agent is at work")?;
+                self.announce(&format!("removing {agent}"));
+                self.ledger().desk(&agent, DeskState::Removed);
+                self.operator.run(&["user", "disable", &agent]).await;
+            }
+            Event::Erasure => {
+                let customer = erased.context("no customer was chosen")?;
+                self.operator
+                    .run(&["customer", "erase", customer, "--reason", "asked", "--yes"])
+                    .await;
+                let is_early = |refusal: &str| refusal.contains("being erased");
+                self.operator.run_until(&["retention", "purge", "--wait"], is_early).await;
+            }
+            Event::Backup => {
+                self.ledger().backing_up();
+                self.operator.run(&["backup", "create"]).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the provider of a channel down for a while.
+    async fn interrupt(&self, channel: Channel) -> anyhow::Result<()> {
+        let outside = &self.company.correspondents;
+        if channel == Channel::Mail {
+            outside.mail.take_down().await?;
+        } else {
+            outside.provider.stop(Adapter::Telegram);
+        }
+        let began_us = self.ledger().now_us();
+        sleep(self.fault_duration().max(OUTAGE_MIN)).await;
+        let account = Subject::Account(account_of(channel).to_owned());
+        self.ledger().broken(account, began_us..self.ledger().now_us());
+        if channel == Channel::Mail {
+            outside.mail.bring_back().await?;
+        } else {
+            outside.provider.restore();
+        }
+        Ok(())
+    }
+
+    /// Gives each account the next site as its home. Removing an agent changes the configuration too,
+    /// so the operator starts again if its version has changed.
+    async fn move_accounts(&self, accounts: &[&str]) -> anyhow::Result<()> {
+        let sites = &self.scenario.sites;
+        let admin = self.operator.admin();
+        let deadline = Instant::now() + PATIENCE;
+        let active = async || admin.call("api.v1.ClusterService/GetRoutingConfig", json!({})).await;
+        let mut homes = Vec::new();
+        loop {
+            let active = active().await?;
+            let mut config: toml::Table = text(&active["toml"]).parse()?;
+            for (position, account) in accounts.iter().enumerate() {
+                let home = &mut config["channel_account"][account]["site"];
+                if homes.len() == position {
+                    let former = sites.iter().position(|site| home.as_str() == Some(site));
+                    homes.push(&sites[(former.context("unknown site")? + 1) % sites.len()]);
+                }
+                *home = homes[position].as_str().into();
+            }
+            let file = self.dir.join("moved.toml");
+            std::fs::write(&file, config.to_string())?;
+            let file = file.to_string_lossy();
+            let apply = ["routing", "apply", &file, "--yes", "--expect", text(&active["version"])];
+            let Err(error) = self.operator.cli().require(&apply).await else { return Ok(()) };
+            ensure!(Instant::now() < deadline, error);
+            self.announce(&format!("{error:#}"));
+            sleep(10 * POLL_INTERVAL).await;
+        }
+    }
+
+    /// Chooses a customer who has been served, checks that their data can be found, and returns their ID.
+    pub(super) async fn choose_for_erasure(&self, servers: &Servers<'_>) -> anyhow::Result<String> {
+        let deadline = Instant::now() + 2 * PATIENCE;
+        let customer = loop {
+            if let Some(customer) = *self.office().served.lock() {
+                break customer;
+            }
+            ensure!(Instant::now() < deadline, "no customer with a file has been served");
+            sleep(POLL_INTERVAL).await;
+        };
+        self.ledger().before_erasure(customer, &self.probes(servers).places(self)).await
+    }
+}

@@ -1,0 +1,385 @@
+//! A page's connection to the cluster: calls, files and streams that retry and fail over.
+//!
+//! The rules and the times are those of the console's `lib/connection.js`. Like a browser, a page has
+//! one HTTP/2 connection to each address that it uses.
+//!
+//! Invariant: a retry sends the same request, so its request ID makes it take effect only once.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use client::Dial;
+use futures::FutureExt as _;
+use futures::future::select_ok;
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use platform::Random;
+use proto_api::session::{SESSION_HEADER, SessionToken};
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body;
+use tonic::codegen::{Bytes, http};
+use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt as _;
+
+use crate::script::Method;
+use crate::wire::{self, Failure, Messages};
+
+/// The reasons for which another site may succeed.
+const FAILOVER_REASONS: [&str; 7] = [
+    "NETWORK",
+    "NODE_DRAINING",
+    "NOT_LEADER",
+    "QUORUM_LOST",
+    "OUTCOME_UNKNOWN",
+    "SPOOLED",
+    "CLUSTER_FORMING",
+];
+const BACKOFF_MAX: Duration = Duration::from_secs(3);
+/// How often a page checks that its node still answers. A dead network does not close a stream.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a request may go unanswered before the page checks its node.
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
+/// How much earlier than the other sites that node is asked.
+const HEAD_START: Duration = Duration::from_millis(500);
+const PROBE_PATH: &str = "/antiphon.console.v1.ConsoleService/GetConsoleInfo";
+const JSON: &str = "application/json";
+
+/// How long a page waits for a call.
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    /// The time for one attempt. A stream gets twice as long to start.
+    pub attempt: Duration,
+    /// The time for which a temporary failure is retried.
+    pub patience: Duration,
+}
+
+impl Timing {
+    /// The console's times.
+    pub const CONSOLE: Self =
+        Self { attempt: Duration::from_secs(6), patience: Duration::from_secs(20) };
+}
+
+/// One address of the cluster.
+struct Origin {
+    endpoint: Endpoint,
+    channel: Mutex<Option<Channel>>,
+}
+
+/// The connection of one page.
+pub struct Connection {
+    dial: Arc<dyn Dial>,
+    origins: Vec<Origin>,
+    timing: Timing,
+    random: Random,
+    token: Mutex<Option<String>>,
+    session: Mutex<Option<SessionToken>>,
+    /// The origin to which requests go.
+    current: AtomicUsize,
+    /// The origin that last answered as the current one. A change ends what waits at the others.
+    serving: watch::Sender<usize>,
+    answered_at: Mutex<Instant>,
+    suspected: Notify,
+}
+
+impl Connection {
+    /// Creates a connection that starts at the first of `addresses`, which are `host:port`.
+    pub fn new(
+        dial: Arc<dyn Dial>,
+        addresses: &[String],
+        timing: Timing,
+        random: Random,
+    ) -> anyhow::Result<Self> {
+        let mut origins = Vec::new();
+        for address in addresses {
+            let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+            let endpoint = endpoint.connect_timeout(timing.attempt);
+            origins.push(Origin { endpoint, channel: Mutex::default() });
+        }
+        anyhow::ensure!(!origins.is_empty(), "a page needs an address");
+        Ok(Self {
+            dial,
+            origins,
+            timing,
+            random,
+            token: Mutex::default(),
+            session: Mutex::default(),
+            current: AtomicUsize::new(0),
+            serving: watch::Sender::new(0),
+            answered_at: Mutex::new(Instant::now()),
+            suspected: Notify::new(),
+        })
+    }
+
+    /// Sends this bearer token from now on.
+    pub fn authorize(&self, token: &str) {
+        *self.token.lock() = Some(token.to_owned());
+    }
+
+    /// Calls a method, such as `TicketService/GetTicket`.
+    pub async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+        let response = self.unary(&Method::find(method)?, request).await?;
+        Ok(wire::parse(&response))
+    }
+
+    /// Calls a method until it succeeds or fails permanently, as the console's outbox does.
+    pub async fn insist(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+        let path = Method::find(method)?.path;
+        let body = request.to_string().into();
+        let response = self.retry(http::Method::POST, &path, body, Duration::MAX).await?;
+        Ok(wire::parse(&response))
+    }
+
+    pub(crate) async fn unary(&self, method: &Method, request: &Value) -> Result<Bytes, Failure> {
+        let body = request.to_string().into();
+        self.retry(http::Method::POST, &method.path, body, self.timing.patience).await
+    }
+
+    /// Sends a file to a signed path, and returns the attachment.
+    pub async fn upload(&self, path: &str, content: Vec<u8>) -> Result<Value, Failure> {
+        let response = self.retry(http::Method::PUT, path, content.into(), self.timing.patience);
+        Ok(wire::parse(&response.await?))
+    }
+
+    /// Returns the file at a signed path.
+    pub async fn download(&self, path: &str) -> Result<Vec<u8>, Failure> {
+        let response = self.retry(http::Method::GET, path, Bytes::new(), self.timing.patience);
+        Ok(response.await?.into())
+    }
+
+    /// Opens a server stream once.
+    pub async fn stream(&self, method: &Method, request: &Value) -> Result<Messages, Failure> {
+        self.open(self.current(), method, request).await
+    }
+
+    /// Reads a server stream, and opens it again after each temporary failure, which `on_break` gets.
+    /// Returns the first permanent one. `request` builds each attempt's request.
+    pub async fn follow(
+        &self,
+        method: &Method,
+        request: &(dyn Fn() -> Value + Sync),
+        on_message: &(dyn Fn(&[u8]) + Sync),
+        on_break: &(dyn Fn(&Failure) + Sync),
+    ) -> Failure {
+        let mut attempt = 0;
+        loop {
+            let origin = self.current();
+            let opened_at = Instant::now();
+            let reading = async {
+                let mut messages = self.watch(self.open(origin, method, &request())).await?;
+                loop {
+                    let message = messages.next().await?;
+                    wire::interruption(&message).map_or(Ok(()), Err)?;
+                    on_message(&message);
+                }
+            };
+            let Err(failure): Result<Infallible, _> = self.while_serving(origin, reading).await;
+            if opened_at.elapsed() > 2 * BACKOFF_MAX {
+                attempt = 0;
+            }
+            let Some(delay) = self.recover(&failure, origin, attempt) else { return failure };
+            on_break(&failure);
+            sleep(delay).await;
+            attempt += 1;
+        }
+    }
+
+    /// Checks the current node whenever it is slow or the page is idle. Without this, a page leaves
+    /// a silent node only when an attempt times out.
+    pub async fn keep_probing(&self) -> Infallible {
+        loop {
+            let is_suspected = timeout(PROBE_INTERVAL, self.suspected.notified()).await.is_ok();
+            if is_suspected || self.answered_at.lock().elapsed() > PROBE_INTERVAL {
+                let grace = if is_suspected { Duration::ZERO } else { SUSPECT_AFTER };
+                self.check(self.current(), grace + HEAD_START).await;
+            }
+        }
+    }
+
+    /// Leaves an origin if another one answers first, although it is asked `head_start` later.
+    async fn check(&self, origin: usize, head_start: Duration) {
+        let own = self.probe(origin).boxed().shared();
+        let ask = |other: usize| {
+            if other == origin {
+                return own.clone().boxed();
+            }
+            sleep(head_start).then(move |()| self.probe(other)).boxed()
+        };
+        let fastest = select_ok((0..self.origins.len()).map(ask)).await.map(|(first, _)| first);
+        let Ok(fastest) = fastest else { return };
+        if fastest != origin && self.current() == origin {
+            self.move_to(fastest);
+            // A node that was only slow gets the page back, because it is probably the nearest.
+            if own.await.is_ok() && self.current() == fastest {
+                self.move_to(origin);
+            }
+        }
+    }
+
+    /// Returns `origin` if its node answers, even with a refusal.
+    async fn probe(&self, origin: usize) -> Result<usize, Failure> {
+        let body = Bytes::from_static(b"{}");
+        match self.exchange(origin, http::Method::POST, PROBE_PATH, body).await {
+            Err(failure) if failure.is_network() => {
+                // The next request looks the name up again, as after a connection that has timed out.
+                *self.origins[origin].channel.lock() = None;
+                Err(failure)
+            }
+            _ => Ok(origin),
+        }
+    }
+
+    fn current(&self) -> usize {
+        self.current.load(Ordering::Relaxed)
+    }
+
+    fn move_to(&self, origin: usize) {
+        self.current.store(origin, Ordering::Relaxed);
+        self.serving.send_if_modified(|serving| std::mem::replace(serving, origin) != origin);
+    }
+
+    async fn retry(
+        &self,
+        verb: http::Method,
+        path: &str,
+        body: Bytes,
+        patience: Duration,
+    ) -> Result<Bytes, Failure> {
+        let started = Instant::now();
+        let mut attempt = 0;
+        loop {
+            let origin = self.current();
+            let exchange = self.watch(self.exchange(origin, verb.clone(), path, body.clone()));
+            let failure = match self.while_serving(origin, exchange).await {
+                Ok(response) => {
+                    if origin == self.current() {
+                        self.move_to(origin);
+                    }
+                    return Ok(response);
+                }
+                Err(failure) => failure,
+            };
+            match self.recover(&failure, origin, attempt) {
+                Some(delay) if started.elapsed() + delay < patience => sleep(delay).await,
+                _ => return Err(failure),
+            }
+            attempt += 1;
+        }
+    }
+
+    /// Prepares a retry, and returns the delay before it. Returns `None` if the failure is permanent.
+    fn recover(&self, failure: &Failure, origin: usize, attempt: u32) -> Option<Duration> {
+        let longest = BACKOFF_MAX.min(Duration::from_millis(100 << attempt.min(5)));
+        let backoff = self.random.jitter(longest * 3 / 4, 1.0 / 3.0);
+        if !FAILOVER_REASONS.contains(&failure.reason.as_str()) {
+            let can_pass = !failure.retry_after.is_zero() || failure.reason == "SLOW_CONSUMER";
+            return can_pass.then(|| failure.retry_after.max(backoff));
+        }
+        // Requests that fail together move the page only once.
+        if origin == self.current() {
+            self.current.store((origin + 1) % self.origins.len(), Ordering::Relaxed);
+        }
+        Some(backoff)
+    }
+
+    /// Runs `work` at an origin, and gives it up when another origin starts to serve the page.
+    async fn while_serving<T>(
+        &self,
+        origin: usize,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let mut serving = self.serving.subscribe();
+        let moved =
+            async { while serving.changed().await.is_ok() && *serving.borrow() == origin {} };
+        tokio::select! {
+            biased;
+            result = work => result,
+            () = moved => Err(Failure::network("the page has moved to another site")),
+        }
+    }
+
+    /// Waits for a response, and has the node checked if it is slow.
+    async fn watch<T>(&self, response: impl Future<Output = T>) -> T {
+        let mut response = std::pin::pin!(response);
+        if let Ok(response) = timeout(SUSPECT_AFTER, &mut response).await {
+            return response;
+        }
+        self.suspected.notify_waiters();
+        response.await
+    }
+
+    async fn open(
+        &self,
+        origin: usize,
+        method: &Method,
+        request: &Value,
+    ) -> Result<Messages, Failure> {
+        let head = http::Request::post(&method.path);
+        let head = head.header("content-type", "application/connect+json");
+        let opening = self.send(origin, head, wire::envelope(request).into());
+        let body = timeout(2 * self.timing.attempt, opening).await.map_err(Failure::network)??;
+        Ok(Messages::new(body))
+    }
+
+    async fn exchange(
+        &self,
+        origin: usize,
+        verb: http::Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Failure> {
+        let mut head = http::Request::builder().method(&verb).uri(path);
+        if verb == http::Method::POST {
+            head = head.header("content-type", JSON).header("accept-encoding", "gzip");
+        }
+        let exchanging = async { read(self.send(origin, head, body).await?).await };
+        timeout(self.timing.attempt, exchanging).await.map_err(Failure::network)?
+    }
+
+    async fn send(
+        &self,
+        origin: usize,
+        mut head: http::request::Builder,
+        body: Bytes,
+    ) -> Result<Body, Failure> {
+        if let Some(token) = &*self.token.lock() {
+            head = head.header("authorization", format!("Bearer {token}"));
+        }
+        if let Some(token) = &*self.session.lock() {
+            head = head.header(SESSION_HEADER, token.to_string());
+        }
+        let request = head.body(Body::new(Full::new(body))).map_err(Failure::network)?;
+        // Without the box, the compiler cannot prove that a task with this future is `Send`.
+        let response = self.channel(origin).oneshot(request).boxed().await;
+        let response = response.map_err(|error| Failure::network(format!("{error:?}")))?;
+        *self.answered_at.lock() = Instant::now();
+        let token = response.headers().get(SESSION_HEADER);
+        if let Some(token) = token.and_then(|token| token.to_str().ok()?.parse().ok()) {
+            self.session.lock().get_or_insert_default().merge(token);
+        }
+        if response.status().is_success() {
+            return Ok(response.into_body());
+        }
+        Err(Failure::refusal(&wire::parse(&read(response.into_body()).await?)))
+    }
+
+    fn channel(&self, origin: usize) -> Channel {
+        let Origin { endpoint, channel } = &self.origins[origin];
+        let connect = || {
+            let dial = self.dial.clone();
+            endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
+                let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+                dial.dial(address).map(|connection| connection.map(TokioIo::new))
+            }))
+        };
+        channel.lock().get_or_insert_with(connect).clone()
+    }
+}
+
+async fn read(body: Body) -> Result<Bytes, Failure> {
+    Ok(body.collect().await.map_err(Failure::network)?.to_bytes())
+}
