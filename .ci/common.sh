@@ -41,6 +41,7 @@ build() {
     with_clippy cargo build --workspace --bins --tests --examples --locked "$@"
 }
 
+buf=tests/console/node_modules/@bufbuild/buf-linux-x64/bin/buf
 cargo_deny="$target/ci-tools/bin/cargo-deny"
 
 install_cargo_deny() {

@@ -3,6 +3,7 @@
 #
 #   crates/testing/sim/twice.sh SEED [SEED ...]
 #
+# A third run without a log must end in the same way, because logging must not change a run.
 # TRACE output from all libraries is about a gigabyte, so the runs print and compare its hash. Exits with 1 if two
 # runs differ or a run reports a violation. HOURS sets the simulated hours of faults (default: 0.002).
 set -euo pipefail
@@ -32,6 +33,9 @@ for seed in "$@"; do
         failed=1
     elif ! diff "$logs/$seed-first" "$logs/$seed-again"; then
         echo "seed $seed is NOT deterministic"
+        failed=1
+    elif ! "$SIM" --seed "$seed" --hours "${HOURS:-0.002}" | tail -n 1 | diff - <(tail -n 1 "$logs/$seed-first"); then
+        echo "logging changes the run of seed $seed"
         failed=1
     else
         echo "seed $seed is deterministic: $(tail -n 1 "$logs/$seed-first")"

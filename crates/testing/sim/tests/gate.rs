@@ -41,17 +41,16 @@ fn summary(printed: &str) -> &str {
     last
 }
 
-/// Returns every line except the one with the speed, which depends on the machine.
-fn reproducible_lines(printed: &str) -> Vec<&str> {
-    printed.lines().filter(|line| !line.starts_with("ran ")).collect()
-}
-
 #[test]
 fn invariants_hold_under_faults_and_only_the_seed_determines_the_run() {
     // In 0.004 hours (14 s), a seed injects four or five faults. It then runs until the cluster has
     // recovered. A shorter run can end before any customer has written.
     let line = |seed: u64| format!("--seed {seed} --hours 0.004");
-    let runs = run_all([REPEATED_SEED, 1, 2, 3, 4].map(line));
+    let [first, second, third, fourth, fifth] = [REPEATED_SEED, 1, 2, 3, 4].map(line);
+    // Writing the trace and the history must not change a run. `twice.sh` also compares the logs.
+    let repeated = format!("{first} --trace /dev/null --history /dev/null");
+    let [repeated, runs @ ..] = run_all([repeated, first, second, third, fourth, fifth]);
+    assert_eq!(summary(&runs[0]), summary(&repeated));
     let mut hashes = BTreeSet::new();
     for printed in &runs {
         assert!(printed.contains("faults: "), "{printed}");
@@ -63,14 +62,6 @@ fn invariants_hold_under_faults_and_only_the_seed_determines_the_run() {
         let has_checked = |printed: &String| printed.contains(case) && !printed.contains(&none);
         assert!(runs.iter().any(has_checked), "no seed had any {case}");
     }
-
-    // TRACE output from all libraries is hundreds of megabytes, so only its hash is kept.
-    let outputs = ["--log trace", "--log trace --trace /dev/null --history /dev/null"];
-    let [logged, written] =
-        run_all(outputs.map(|output| format!("{} {output}", line(REPEATED_SEED))));
-    assert!(logged.contains("\nlogged "), "{logged}");
-    assert_eq!(reproducible_lines(&logged), reproducible_lines(&written));
-    assert_eq!(summary(&runs[0]), summary(&written));
 }
 
 #[test]
