@@ -48,6 +48,7 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
     await acceptOffer(agent);
     await reply(agent, "agent 1");
     await expect(widgetTranscript(widget)).toContainText("agent 1");
+    await expect(agent.getByRole("button", { name: "Ticket status: Open" })).toBeVisible();
 
     // Each side has one message that is stored but not acknowledged, and one that is waiting behind it.
     const lost = [
@@ -88,6 +89,10 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
     for (const transcript of [widgetTranscript(widget), deskTranscript(agent)]) {
       await expect(transcript.locator(".message-text").filter({ hasText: /^(customer|agent) \d$/ })).toHaveText(stored);
     }
+
+    // The customer has one name, whether a message has come from the ticket or from the stream.
+    const senders = deskTranscript(agent).locator(".msg:not(.out) .bubble > .sr");
+    await expect(senders).toHaveText(["Visitor:", "Visitor:", "Visitor:"]);
 
     // The other screens work too, although the node that served them is gone.
     await railLink(agent, "Team").click();

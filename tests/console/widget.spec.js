@@ -245,6 +245,11 @@ test("a customer never sees the previous person's conversation", async ({ page, 
   await send(widget, "Jo's secret");
   await expect(widget.getByText("Your place in line")).toBeVisible();
   await widget.getByRole("textbox").fill("Jo's draft");
+  for (const frame of page.frames()) {
+    const stored = await frame.evaluate(() => JSON.stringify([localStorage, sessionStorage]));
+    expect(stored).not.toContain(identity.split(".")[2]);
+  }
+  expect(await page.context().cookies()).toEqual([]);
 
   await identify(jwt("Kim"));
   await expect(widget.getByText("Hello, Kim.")).toBeVisible();
@@ -410,7 +415,11 @@ test("on a single-page site without frame storage, the chat survives, alerts and
   await page.addInitScript(() => {
     window.seen = [];
     if (window === top) {
-      const listen = (name) => ["on", name, () => window.seen.push(name)];
+      const listen = (name) => [
+        "on",
+        name,
+        ({ detail }) => window.seen.push([name, ...Object.keys(detail ?? {})].join()),
+      ];
       window.Antiphon = [...["ready", "start", "reply"].map(listen), ["identify", { name: "Jo" }]];
       return;
     }
@@ -455,7 +464,7 @@ test("on a single-page site without frame storage, the chat survives, alerts and
     await agent.reply("See https://shop.example/hilfe/rücksendung.");
     await expect(page).toHaveTitle("(1) 💬 Example shop");
     await expect.poll(() => widget.locator("body").evaluate(() => window.seen)).toContain("note");
-    expect(await page.evaluate(() => window.seen)).toEqual(["ready", "start", "reply"]);
+    expect(await page.evaluate(() => window.seen)).toEqual(["ready", "start,conversationId", "reply,conversationId"]);
   });
 
   await test.step("the chat outlasts the page, but not a logout", async () => {

@@ -6,14 +6,14 @@ import { saveCsv } from "../lib/download.js";
 import { UNKNOWN, number, timeStyle } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { cellNames } from "../lib/names.js";
+import { readRows } from "../lib/pages.js";
 import { html, render } from "../lib/preact.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";
-import { ignoreMissingCells } from "./states.js";
 import { toast, toastError } from "./toast.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
-/** @template Row @typedef {{rows: Row[], missingCells?: string[]}} AllRows */
+/** @template Row @typedef {import("../lib/pages.js").AllRows<Row>} AllRows */
 /**
  * The headings and the rows as text. `isTruncated` says that the server has more rows than it lists.
  * @typedef {{lines: string[][], missingCells?: string[], isTruncated?: boolean}} Sheet
@@ -29,22 +29,13 @@ export function checkExportable(count) {
 
 /**
  * Reads every page of a listing for an export.
- * @template {{nextPageToken: string, missingCells?: string[], missingSites?: string[]}} Page @template Row
+ * @template {import("../lib/pages.js").ListPage} Page @template Row
  * @param {(pageToken: string) => Promise<Page>} load @param {(page: Page) => Row[]} rowsOf @returns {Promise<AllRows<Row>>}
  */
 export async function readAllRows(load, rowsOf) {
-  const rows = /** @type {Row[]} */ ([]);
-  const missingCells = /** @type {string[]} */ ([]);
-  /** @type {Page | undefined} */
-  let page;
-  do {
-    page = await load(page?.nextPageToken ?? "").catch(ignoreMissingCells(page));
-    if (!page) break;
-    rows.push(...rowsOf(page));
-    missingCells.push(...(page.missingCells ?? page.missingSites ?? []));
-    checkExportable(rows.length);
-  } while (page.nextPageToken);
-  return { rows, missingCells: [...new Set(missingCells)] };
+  const all = await readRows(load, rowsOf, EXPORT_ROWS_MAX + 1);
+  checkExportable(all.rows.length);
+  return all;
 }
 
 /** Returns what a screen reader would say, with spaces between elements. @param {Node} node @returns {string} */

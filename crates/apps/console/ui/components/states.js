@@ -153,12 +153,3 @@ export function PartialBanner({ cells, isSearch }) {
  */
 export const tokenAfter = ({ nextPageToken, missingCells = [] }, isShort) =>
   isShort && missingCells.length > 0 ? "" : nextPageToken;
-
-/**
- * Returns a `catch` handler for a later page. It ignores the failure with which a list says that only missing cells remain.
- * @param {{missingCells?: string[]} | undefined} previous The page before.
- */
-export const ignoreMissingCells = (previous) => (/** @type {ApiError} */ error) => {
-  if (!previous?.missingCells?.length || !["NOT_LEADER", "QUORUM_LOST"].includes(error.reason)) throw error;
-  return undefined;
-};

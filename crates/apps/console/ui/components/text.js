@@ -44,9 +44,9 @@ export function MessageText({ text, lang = "", isVerbatim = false, decorate = (p
   return html`<span class="message-text" dir="auto" lang=${languageOf(text, lang)}>${parts}</span>`;
 }
 
-/** A person's initials on a color that depends on the name. @param {{name: string, size?: "" | "s" | "m" | "l", children?: import("../lib/preact.js").Children}} props */
-export function Avatar({ name, size = "", children }) {
+/** A person's initials on a color that depends on the name. @param {{name: string, size?: "" | "s" | "m" | "l"}} props */
+export function Avatar({ name, size = "" }) {
   const letters = (name.match(/(?<![\p{L}\p{N}])\p{L}/gu) ?? ["?"]).slice(0, /^\p{Script=Han}/u.test(name) ? 1 : 2);
   const hash = [...name].reduce((sum, letter) => sum + (letter.codePointAt(0) ?? 0), 0);
-  return html`<span class="avatar ${size} ${TONES[hash % TONES.length]}" aria-hidden="true">${letters.join("").toUpperCase()}${children}</span>`;
+  return html`<span class="avatar ${size} ${TONES[hash % TONES.length]}" aria-hidden="true">${letters.join("").toUpperCase()}</span>`;
 }

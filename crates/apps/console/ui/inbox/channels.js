@@ -69,13 +69,6 @@ export function channelTypeName(channel) {
   return rest.length > 0 ? `${t(kind)} (${rest.join(" ")})` : t(kind);
 }
 
-/** Returns the icon of an account's channel, for the corner of an avatar. @param {string} account */
-export function channelMark(account) {
-  const found = findAccount(account);
-  const look = found && LOOKS[kindOf(found)];
-  return look && html`<span class="channel-mark ${look.tone}">${icon(look.icon)}</span>`;
-}
-
 /** Returns the icon of an account's channel, for the start of a row. @param {string} account */
 export function channelTile(account) {
   const found = findAccount(account);

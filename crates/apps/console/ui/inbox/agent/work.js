@@ -77,12 +77,14 @@ export function gist(message) {
   return text || (message?.attachments.map(({ name }) => name).join(", ") ?? "");
 }
 
+/** Returns true for a reply from a person. @param {api.TranscriptItem} item */
+export function isFromStaff({ message }) {
+  return ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? "");
+}
+
 /** Returns the customer's messages after the last reply from a person. @param {Work} work */
 export function unanswered({ items }) {
-  const lastReply = items.findLastIndex(({ message }) =>
-    ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? ""),
-  );
-  return items.slice(lastReply + 1).filter(isFromCustomer);
+  return items.slice(items.findLastIndex(isFromStaff) + 1).filter(isFromCustomer);
 }
 
 /** Returns when the customer started to wait for a reply, or undefined if they are not waiting. @param {Work} work */

@@ -2,8 +2,9 @@
 
 import { listView, onReset, onTicketUpdates, started } from "../../app/changes.js";
 import { Refresher } from "../../app/refresher.js";
-import { ignoreMissingCells, tokenAfter } from "../../components/states.js";
+import { tokenAfter } from "../../components/states.js";
 import { ApiError } from "../../lib/connect.js";
+import { ignoreMissingCells } from "../../lib/pages.js";
 import { connection, sleep } from "../../lib/connection.js";
 import { signal, useLayoutEffect, useMemo } from "../../lib/preact.js";
 import { isMissing } from "../ticket/data.js";

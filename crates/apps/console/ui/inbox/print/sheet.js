@@ -3,7 +3,6 @@
 import { statusOf } from "../../components/delivery.js";
 import { MessageText, plain } from "../../components/text.js";
 import { t as transcript } from "../../components/transcript-messages.js";
-import { nameOf } from "../../components/transcript-rows.js";
 import { connection } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { queueName } from "../../lib/names.js";
@@ -11,7 +10,7 @@ import { html } from "../../lib/preact.js";
 import { t } from "../messages.js";
 import { customerOf, label, nameIn } from "../ticket/labels.js";
 import { t as tickets } from "../ticket/messages.js";
-import { HistoryEntry, actorName } from "../timeline/history.js";
+import { HistoryEntry, authorName } from "../timeline/history.js";
 
 /** @typedef {import("../timeline/rows.js").Row} Row */
 /**
@@ -38,11 +37,7 @@ function printedRow(row, { page: { ticket, entries }, bodies, withInternal }) {
   if (!message) return entry && html`<${HistoryEntry} ticket=${ticket} entry=${entry} entries=${entries} />`;
   const mail = entry?.mail;
   const sender = message.kind === "KIND_CUSTOMER" && mail?.from;
-  const name = sender
-    ? sender.name || sender.address
-    : entry
-      ? actorName(entry, customerOf(ticket))
-      : nameOf(message.author);
+  const name = sender ? sender.name || sender.address : authorName(row, ticket);
   const body = entry && bodies.get(entry.sequence);
   const { state } = statusOf(entry?.delivery);
   const facts = [

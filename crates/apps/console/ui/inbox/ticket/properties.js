@@ -17,6 +17,7 @@ import { isSendKey, useAction } from "../../lib/hooks.js";
 import { queueName } from "../../lib/names.js";
 import { html, useId, useRef, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
+import { isFromStaff } from "../agent/work.js";
 import { settings } from "../catalog.js";
 import { actorName, changeText } from "../timeline/history.js";
 import { setStatus, snooze } from "./actions.js";
@@ -60,7 +61,11 @@ function Tags({ ticket }) {
 
 /** @param {{item: import("./page.js").Item, ticket: tickets.Ticket}} props */
 export function CommonValues({ item, ticket }) {
-  const { status, priority, queue, snoozedUntilWallMs } = ticket;
+  const { priority, queue, snoozedUntilWallMs } = ticket;
+  // The first reply opens a ticket, but a live chat's replies are copied to it later.
+  const chat = item.work?.summary.asynchronous ? undefined : item.work;
+  const isOpened = ticket.status === "TICKET_STATUS_NEW" && chat?.items.some(isFromStaff);
+  const status = isOpened ? "TICKET_STATUS_OPEN" : ticket.status;
   const statuses = enumOptions([
     "TICKET_STATUS_OPEN",
     "TICKET_STATUS_PENDING",

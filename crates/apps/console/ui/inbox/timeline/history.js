@@ -3,7 +3,7 @@
 import { routeChangeText } from "../../components/delivery.js";
 import { icon } from "../../components/icon.js";
 import { MessageText, plain } from "../../components/text.js";
-import { RouteRow, timestamp } from "../../components/transcript-rows.js";
+import { RouteRow, nameOf, timestamp } from "../../components/transcript-rows.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { fieldName, userName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
@@ -24,6 +24,17 @@ const TONES = {
 export function actorName({ actorKind, actorName: name, actor }, customer = t("customer")) {
   if (actorKind === "ACTOR_KIND_RULE") return t("ruleNamed", { name });
   return name || userName(actor) || (actorKind === "ACTOR_KIND_CUSTOMER" ? customer : "Antiphon");
+}
+
+/**
+ * Names a message's author in the same way before and after the ticket has the message.
+ * @param {import("./rows.js").Row} row @param {tickets.Ticket | undefined} ticket
+ */
+export function authorName({ entry, message }, ticket) {
+  const customer = ticket && customerOf(ticket);
+  if (entry) return actorName(entry, customer);
+  const isUnnamedCustomer = message?.kind === "KIND_CUSTOMER" && !message.author?.displayName;
+  return (isUnnamedCustomer && customer) || nameOf(message?.author);
 }
 
 /** Says who has entered a customer's words for them, if anyone has. @param {tickets.TicketEntry | undefined} entry */

@@ -7,7 +7,7 @@ import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { ErrorBanner } from "../../components/states.js";
 import { plain } from "../../components/text.js";
-import { EventRow, MessageRow, NoteRow, nameOf, timestamp } from "../../components/transcript-rows.js";
+import { EventRow, MessageRow, NoteRow, timestamp } from "../../components/transcript-rows.js";
 import { Log } from "../../components/transcript.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
 import { agent } from "../agent/store.js";
@@ -17,12 +17,11 @@ import { t } from "../messages.js";
 import { saved } from "../saved.js";
 import { unreadKeys } from "../seen.js";
 import { askForSplit } from "../ticket/dialogs.js";
-import { customerOf } from "../ticket/labels.js";
 import { t as tickets } from "../ticket/messages.js";
 import { callCard, useCalls } from "../voice/cards.js";
 import { withCalls } from "../voice/model.js";
 import { isPhoneItem } from "../voice/softphone.js";
-import { HistoryEntry, actorName, recorderText } from "./history.js";
+import { HistoryEntry, authorName, recorderText } from "./history.js";
 import { MailCard } from "./mail.js";
 import { redactionItems } from "./redact.js";
 import { ReplyActions } from "./reply-actions.js";
@@ -49,11 +48,6 @@ import {
 
 /** @type {api.TranscriptItem[]} */
 const NO_ITEMS = [];
-
-/** @param {Row} row @param {Context} context */
-function authorName({ entry, message }, { item: { ticket } }) {
-  return entry ? actorName(entry, ticket && customerOf(ticket)) : nameOf(message?.author);
-}
 
 /** @param {Row} row @param {Context} context */
 function readingOf({ entry, message }, { item, readings, entryReadings }) {
@@ -116,7 +110,7 @@ function messageRow(row, message, context) {
   const { ticket } = item;
   const { kind, text, files, conversationId, retraction, reaction } = message;
   const source = entry ? { ticketId: ticket?.ticketId, sequence: entry.sequence } : { conversationId };
-  const shared = { name: authorName(row, context), kind, text, lang, wallMs, files, ...source };
+  const shared = { name: authorName(row, ticket), kind, text, lang, wallMs, files, ...source };
   const menu = messageMenu(row, message, context);
   if (message.isNote)
     return html`<${NoteRow} key=${key} rowKey=${key} ...${shared} beside=${menu} children=${changeMark(entry)} />`;
@@ -162,7 +156,7 @@ function FoldedChat({ chat, context }) {
   });
   return html`<button type="button" class="fold" data-row=${isShown ? undefined : last?.key} aria-expanded=${isShown} onClick=${() => setShown(!isShown)}>
       <span class="tile accent">${icon("message-square")}</span>
-      <b>${staff ? t("chatWith", { name: authorName(staff, context) }) : t("earlierChat")}</b>
+      <b>${staff ? t("chatWith", { name: authorName(staff, context.item.ticket) }) : t("earlierChat")}</b>
       <span class="clip grow muted"> ${t("messageCount", { count: messages.length })} · <q>${plain(excerpt(last?.message?.text ?? ""))}</q></span>
       <span class="muted sm">${last && timestamp(last.wallMs)}</span>${icon(isShown ? "chevron-up" : "chevron-down", "s")}
     </button>

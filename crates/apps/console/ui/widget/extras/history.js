@@ -4,6 +4,7 @@
 
 import { loadRichText } from "../../components/text.js";
 import { connection } from "../../lib/connection.js";
+import { readRows } from "../../lib/pages.js";
 import { effect, html, signal, untracked, useEffect } from "../../lib/preact.js";
 import { session as current } from "../session.js";
 
@@ -34,14 +35,12 @@ export function shownTicket(conversation) {
 
 /** Returns the customer's tickets, most recently updated first. @param {AbortSignal} signal */
 export async function listMyTickets(signal) {
-  const all = /** @type {tickets.CustomerTicket[]} */ ([]);
-  let pageToken = "";
-  do {
-    const page = await connection.call("TicketService/ListMyTickets", { pageSize: PAGE_SIZE, pageToken }, { signal });
-    all.push(...page.tickets);
-    pageToken = page.nextPageToken;
-  } while (pageToken && all.length < LISTED_MAX);
-  return all;
+  const { rows } = await readRows(
+    (pageToken) => connection.call("TicketService/ListMyTickets", { pageSize: PAGE_SIZE, pageToken }, { signal }),
+    (page) => page.tickets,
+    LISTED_MAX,
+  );
+  return rows;
 }
 
 /** A visitor without a token has no tickets, and makes no call. @param {Session} session */
