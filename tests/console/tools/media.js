@@ -1,12 +1,14 @@
 // Records the README's screenshots and animation from the demo of `antiphon dev`, and writes them to `docs/images`.
 //
-// Usage: npm run media [-- desk wallboard cluster failover]
+// Usage: npm run media [-- surge failover desk]
 //
-// TREND_SECONDS sets how long the demo's traffic runs before the wallboard's screenshot.
+// It needs `ffmpeg`, and fonts such as those of Debian's `fonts-inter` and `fonts-noto-cjk`.
 
 import { mkdir, stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+
+import { expect } from "@playwright/test";
 
 import { apiClient } from "../support/cluster.js";
 import { acceptOffer, goReady, reply, transcript as deskTranscript } from "../support/desk.js";
@@ -17,7 +19,6 @@ import { patient, runParts } from "./parts.js";
 
 const IMAGES = fileURLToPath(new URL("../../../docs/images/", import.meta.url));
 const [PNG_BYTES_MAX, GIF_BYTES_MAX] = [300_000, 1_500_000];
-const TREND_SECONDS = Number(process.env.TREND_SECONDS ?? 300);
 const DEMO_PASSWORD = "dev";
 
 /** Mia's conversations. The customer speaks first, and the last conversation is the open one. */
@@ -64,10 +65,16 @@ async function checkSize(name, bytesMax) {
   console.log(`docs/images/${name}: ${Math.round(size / 1_000)} kB`);
 }
 
-async function saveScreenshot(page, name) {
+async function saveScreenshot(page, name, area = page) {
   await page.mouse.move(0, 0);
-  await page.screenshot({ path: IMAGES + name, animations: "disabled" });
+  await area.screenshot({ path: IMAGES + name, animations: "disabled" });
   await checkSize(name, PNG_BYTES_MAX);
+}
+
+/** Waits for the last of the sample data. Before that, the demo itself works as Mia, and keeps the machine busy. */
+async function waitForSamples({ api }) {
+  const count = async () => (await api("IntradayService/ListShiftRequests")).requests.length;
+  await expect.poll(count, { timeout: 300_000 }).toBeGreaterThan(0);
 }
 
 /** Opens a conversation as a new visitor of the demo page. The result's `say` sends a message as that visitor. */
@@ -90,6 +97,7 @@ async function addNote(page, text) {
 }
 
 async function desk({ cluster, newPage }) {
+  await waitForSamples(cluster);
   const page = await newPage();
   await signIn(page, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
   await goReady(page);
@@ -123,35 +131,22 @@ async function desk({ cluster, newPage }) {
   await saveScreenshot(page, "desk.png");
 }
 
-async function wallboard({ cluster, newPage }) {
-  await sleep(TREND_SECONDS * 1_000);
-  const page = await newPage();
-  await signIn(page, cluster.urls.fra, "supervisor", "/wallboard?minutes=15", DEMO_PASSWORD);
-  for (const name of ["Queues", "Agents"])
-    await page.getByRole("region", { name, exact: true }).getByRole("rowheader").first().waitFor();
-  await page.locator(".spark .last").first().waitFor({ state: "attached" });
-  await saveScreenshot(page, "wallboard.png");
-}
-
-async function cluster({ cluster: { urls }, newPage }) {
-  const page = await newPage();
-  await signIn(page, urls.iad, "admin", "/cluster");
-  await button(page, "Run a drill").click();
-  const dialog = page.getByRole("dialog");
-  await dialog.getByLabel("Site").selectOption("Frankfurt");
-  await dialog.getByLabel("Duration").selectOption("30 seconds");
-  await dialog.getByLabel("Type Frankfurt to confirm").fill("Frankfurt");
-  await button(dialog, "Cut off Frankfurt").click();
-  await page
-    .getByRole("region", { name: "Failover drill" })
-    .getByRole("status")
-    .getByText("Recovered")
-    .waitFor({ timeout: 90_000 });
-  await page.getByRole("status", { name: "Summary" }).getByText("Frankfurt is back").waitFor();
-  await saveScreenshot(page, "cluster.png");
+async function surge({ cluster, newPage }) {
+  await waitForSamples(cluster);
+  const demo = await newPage();
+  await demo.goto(cluster.urls.fra);
+  await button(demo, "Surge in Frankfurt").click();
+  await demo.getByText("Customers so far: 40 of 40").waitFor({ timeout: 90_000 });
+  const page = await newPage({ deviceScaleFactor: 2 });
+  await signIn(page, cluster.urls.fra, "supervisor", "/wallboard", DEMO_PASSWORD);
+  const sites = page.getByRole("region", { name: "Sites", exact: true });
+  for (const site of ["Shanghai", "Virginia"])
+    await sites.getByRole("img", { name: `Frankfurt to ${site}:` }).waitFor({ timeout: 60_000 });
+  await saveScreenshot(page, "surge.png", sites);
 }
 
 async function failover({ cluster, newPage }) {
+  await waitForSamples(cluster);
   const options = (width) => ({ viewport: { width, height: 696 }, reducedMotion: "reduce" });
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
   await signIn(desk, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
@@ -208,4 +203,4 @@ async function failover({ cluster, newPage }) {
 }
 
 await mkdir(IMAGES, { recursive: true });
-await runParts({ desk, wallboard, cluster, failover }, { demo: true });
+await runParts({ surge, failover, desk }, { demo: true });
