@@ -18,6 +18,8 @@ MERMAID = "assets/mermaid.min.js"
 IMAGE_SUFFIXES = (".gif", ".png", ".svg")
 # Matches code as well, so that text in it is not mistaken for a link. Only a local link has the group `path`.
 LINK = re.compile(r"^ *```.*?^ *```|`[^`\n]*`|\]\((?P<path>[^)#:\s]+)(?P<anchor>#[^)\s]*)?\)", re.MULTILINE | re.DOTALL)
+# Names the tests behind a guarantee. It is for contributors, so it stays out of the site and its search index.
+TEST_COMMENT = re.compile(r" <!-- test:[^>\n]*-->")
 
 
 def resolve(source, link):
@@ -56,7 +58,7 @@ def markdown_of(path):
         relative = posixpath.relpath(target, posixpath.dirname(site_path(path)) or ".")
         return f"]({relative}{match['anchor'] or ''})"
 
-    return LINK.sub(rewrite, text)
+    return LINK.sub(rewrite, TEST_COMMENT.sub("", text))
 
 
 def on_config(config):

@@ -51,19 +51,26 @@ def follow(stub, conversation_id):
         time.sleep(0.2)
 
 
-target = sys.argv[1]
-if target.startswith("ipv4:"):
-    # grpcio would send the whole list as the host name. With TLS, give the certificate's name here.
-    OPTIONS.append(("grpc.default_authority", "localhost"))
-# With TLS, call `grpc.secure_channel(target, grpc.ssl_channel_credentials(), OPTIONS)`.
-with grpc.insecure_channel(target, OPTIONS) as channel:
-    conversations = ConversationServiceStub(channel)
-    # The channel repeats a failed call with the same request ID, so it takes effect once.
-    request = pb.OpenRequest(
-        request_id=str(uuid.uuid4()), account="web-us", customer="ann", text="Where is my order?"
-    )
-    conversation_id = conversations.Open(request, metadata=METADATA).conversation_id
-    print(conversation_id, flush=True)
-    for item in follow(conversations, conversation_id):
-        if item.HasField("message"):
-            print(item.message.text, flush=True)
+def main(target):
+    if target.startswith("ipv4:"):
+        # grpcio would send the whole list as the host name. With TLS, give the certificate's name here.
+        OPTIONS.append(("grpc.default_authority", "localhost"))
+    # With TLS, call `grpc.secure_channel(target, grpc.ssl_channel_credentials(), OPTIONS)`.
+    with grpc.insecure_channel(target, OPTIONS) as channel:
+        conversations = ConversationServiceStub(channel)
+        # The channel repeats a failed call with the same request ID, so it takes effect once.
+        request = pb.OpenRequest(
+            request_id=str(uuid.uuid4()),
+            account="web-us",
+            customer="ann",
+            text="Where is my order?",
+        )
+        conversation_id = conversations.Open(request, metadata=METADATA).conversation_id
+        print(conversation_id, flush=True)
+        for item in follow(conversations, conversation_id):
+            if item.HasField("message"):
+                print(item.message.text, flush=True)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

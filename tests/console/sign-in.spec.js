@@ -95,3 +95,19 @@ test("an admin requires a second factor, and a supervisor enrolls it", async ({ 
   await page.keyboard.press("Enter");
   await expect(page.getByRole("navigation", { name: "Main" })).toBeVisible();
 });
+
+test("signing out removes this browser from the devices that get push messages", async ({ page, cluster, team }) => {
+  // A headless browser has no push service to subscribe to.
+  const subscription = JSON.stringify({ user: team.agent, deviceId: "this-browser", endpoint: "" });
+  await page.addInitScript((stored) => localStorage.setItem("antiphon.push", stored), subscription);
+  const removed = [];
+  await page.route("**/RemovePushDevice", (route) => {
+    removed.push(route.request().postDataJSON().deviceId);
+    return route.fulfill({ json: {} });
+  });
+  await signIn(page, cluster.url, team.agent, "/settings/preferences");
+  await page.getByRole("button", { name: /^Account of/ }).click();
+  await page.getByRole("menuitem", { name: "Sign out" }).click();
+  await expect(page.getByLabel("User name")).toBeVisible();
+  expect(removed).toEqual(["this-browser"]);
+});

@@ -138,6 +138,10 @@ fra 3 name failed
 sha - name failed
 PROBLEMS
 
+echo "-- a stranger gets no credential"
+# nginx logs a missing header as a dash.
+[ "$(sort -u stranger.log)" = - ]
+
 echo "-- a site that is not in the public name must have its certificate"
 records support=2,3 fra=2 sha=3 iad=12
 expect_problems 3 <<PROBLEMS

@@ -6,6 +6,7 @@ use std::time::Duration;
 use acd::archive::ArchivedRange;
 use archive::CellArchive;
 use client::api::{ErrorReason, GetStatusRequest, GetStatusResponse, SearchArchiveRequest};
+use cluster_keys::v1::RotateKeyRequest;
 use platform::{Env, memory};
 use ports::{Archive as _, ArchiveError, ArchiveFilter, ArchiveQuery};
 use server::dev::{DevCluster, DevOptions};
@@ -299,6 +300,9 @@ async fn decommissioning_waits_for_live_node_whose_only_copy_is_unreadable() {
     sleep(2 * WAIT).await;
     let read = all[1].conversation(1, three.records[1].conversation).await;
     assert!(matches!(read, Err(ArchiveError::Unreachable { .. })), "{read:?}");
+    let admin = client_of(&three.env, &three.dev.api_addresses()[1..]);
+    let refused = admin.call(RotateKeyRequest::default()).await.unwrap_err();
+    assert!(refused.to_string().contains("node sha-n1 is being removed"), "{refused}");
     new.kill().await;
     for node in three.dev.nodes() {
         node.kill().await;

@@ -10,6 +10,7 @@ use crate::conversations::{
     client_of, formed_with, open_conversation, resolve, slow_heartbeat_options,
 };
 use crate::time::fast_forward;
+use crate::visitors;
 
 async fn profile_of(client: &Client, conversation_id: &str) -> Customer {
     let request = GetCustomerRequest {
@@ -90,5 +91,21 @@ async fn level_becomes_an_attribute_and_a_retried_open_survives_its_change() {
     let attributes = history(&client, &customer_id).await.remove(0).attributes;
     let values = Vec::from_iter(attributes.iter().map(|it| it.value.as_str()));
     assert_eq!(values, ["gold"]);
+
+    let anonymous = visitors::visitor(&env, &dev.api_addresses()).await;
+    let first = visitors::open(&anonymous).await.unwrap();
+    let profile = profile_of(&client, &first).await;
+    let promote = UpdateCustomerRequest {
+        customer_id: profile.customer_id.clone(),
+        revision: profile.revision,
+        details: Some(CustomerDetails { level: "gold".to_owned(), ..Default::default() }),
+        ..Default::default()
+    };
+    client.call(promote).await.unwrap();
+    resolve(&client, &first).await;
+    visitors::open(&anonymous).await.unwrap();
+    let chats = history(&client, &profile.customer_id).await;
+    assert_eq!(chats.len(), 2);
+    assert!(chats.iter().all(|chat| chat.attributes.is_empty()), "a visitor gets no level");
     dev.shutdown().await;
 }

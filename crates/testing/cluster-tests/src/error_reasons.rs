@@ -191,7 +191,7 @@ rows! {
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \
- wrong kind or a call to the wrong group; `hostile_test` sends random requests and fails if it \
+ wrong kind or a call to the wrong group; `hostile_clients` sends random requests and fails if it \
  occurs";
 
 fn row(reason: R) -> &'static ReasonRow {

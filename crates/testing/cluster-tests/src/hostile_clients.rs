@@ -4,7 +4,7 @@
 //! automatically. Each request must succeed or be refused with a reason other than an internal
 //! error. Nothing may panic, no replica may halt, and the nodes must keep serving.
 //!
-//! Malformed bytes are tested in `garbage_test`, and individual error reasons in `reasons_test`.
+//! Malformed bytes are tested in `malformed_requests`, and each error reason in `error_reasons`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

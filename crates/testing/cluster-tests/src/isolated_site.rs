@@ -404,6 +404,42 @@ async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     sha.kill().await;
 }
 
+/// Two accounts that differ only in their residency.
+const TWIN_ACCOUNTS: &str = r#"
+[channel_account.anywhere]
+channel = "web"
+site = "iad"
+queue = "account-en"
+
+[channel_account.restricted]
+channel = "web"
+site = "iad"
+queue = "account-en"
+residency = ["fra", "iad", "sha"]
+"#;
+
+#[tokio::test(start_paused = true)]
+async fn site_outside_the_residency_spools_nothing() {
+    let env = memory::env(110);
+    let routing_config = Some(format!("{}{TWIN_ACCOUNTS}", late_site::four_site_config()));
+    let dev = dev(env.clone(), DevOptions { routing_config, ..options() }).await.unwrap();
+    wait_ready(&dev).await;
+    let gru = late_site::join_site(&env, &dev, "gru").await;
+    let mut here = Stubs::at(&env, &gru).await;
+    for node in dev.nodes() {
+        node.kill().await;
+    }
+    tokio::time::sleep(WAIT).await;
+    for (account, is_spooled) in [("anywhere", true), ("restricted", false)] {
+        let opening = OpenRequest { account: account.to_owned(), ..open_request(account, 0) };
+        let refused = here.customers.open(opening).await.unwrap_err();
+        let reason = refused.get_details_error_info().map(|info| info.reason);
+        assert_eq!(reason.as_deref() == Some("SPOOLED"), is_spooled, "{refused:?}");
+    }
+    assert_eq!(gru.inspector().spooled_messages(), 1);
+    gru.kill().await;
+}
+
 /// Returns the last refusal reason of each message in a node's spool.
 pub(super) async fn spool_refusal_reasons(node: &mut Stubs) -> Vec<String> {
     let request = ListSpooledMessagesRequest::default();

@@ -2,7 +2,7 @@
 //! messages and in gRPC-Web.
 //!
 //! Each connection is answered or closed within the idle timeout, and the node keeps serving.
-//! Well-formed requests with invalid content are tested in `hostile_test`.
+//! Well-formed requests with invalid content are tested in `hostile_clients`.
 
 use std::time::Duration;
 

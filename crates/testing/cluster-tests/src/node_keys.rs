@@ -109,6 +109,8 @@ async fn join_token_admits_one_node_at_its_site_until_it_expires() {
     };
     let (brief, elsewhere) = (create("sha", 1_000).await, create("fra", 0).await);
     let token = create("sha", 0).await;
+    let too_long = CreateJoinTokenRequest { site: "sha".to_owned(), ttl_ms: DAY_MS + 1 };
+    client.call(too_long).await.unwrap_err();
     clock.advance_ms(1_001);
     for (token, expected) in
         [("", "requires"), ("x", "malformed"), (&*brief, "expired"), (&*elsewhere, "site fra")]

@@ -1,7 +1,7 @@
 //! Raw gRPC stubs for one in-process node, for tests that need a misbehaving client.
 //!
 //! The stubs never retry or resume, and only read when the test does. Tests that use the real SDK
-//! are in `talk_test`.
+//! are in `conversations`.
 
 use std::sync::Arc;
 

@@ -8,6 +8,7 @@ mod calls;
 mod crate_size;
 mod dialect;
 mod dropped_errors;
+mod guarantees;
 mod isolation;
 mod keywords;
 mod links;
@@ -40,6 +41,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     for file in tree.with_extension("proto") {
         proto::check(file, &mut findings);
     }
+    guarantees::check(tree, &mut findings);
     links::check(tree, &mut findings);
     manifests::check(tree, &mut findings);
     mutant_guard::check(tree, &mut findings);

@@ -8,9 +8,11 @@ use proto_api::v1::ErrorReason::{
     Unauthenticated,
 };
 use proto_api::v1::{GetRoutingConfigResponse, Role};
+use service_kit::{CONTROL_GROUP, Transaction};
 
 use crate::fixture_test::{Node, PASSWORD, reason};
-use crate::{setup_token, totp, v1};
+use crate::stored::User;
+use crate::{setup_token, totp, users, v1};
 
 fn disable(name: &str) -> v1::DisableUserRequest {
     v1::DisableUserRequest { name: name.into(), ..Default::default() }
@@ -102,6 +104,28 @@ async fn setup_token_works_once_and_the_last_admin_stays() {
     node.add_user("bob", Role::Admin).await;
     node.call(disable("ann")).await.unwrap();
     assert_eq!(reason(node.call(disable("bob")).await), Some(NotAllowed));
+}
+
+#[tokio::test]
+async fn one_of_two_admins_who_disable_each_other_at_once_stays() {
+    let node = Node::start(1, false).await;
+    node.add_user("ann", Role::Admin).await;
+    node.add_user("bob", Role::Admin).await;
+    let auth = node.auth();
+    // Both changes are decided before either commits.
+    let mut changes = Vec::new();
+    for name in ["ann", "bob"] {
+        let read = auth.get::<User>(name).await.unwrap().unwrap();
+        let disabled = User { disabled: true, ..read.value.clone() };
+        let mut writes = Transaction::default();
+        users::replace(&auth, &read, &disabled, &mut writes).await.unwrap();
+        changes.push(writes);
+    }
+    let mut committed = Vec::new();
+    for writes in changes {
+        committed.push(node.context.store.commit(CONTROL_GROUP, writes).await.unwrap().is_some());
+    }
+    assert_eq!(committed, [true, false]);
 }
 
 #[tokio::test]

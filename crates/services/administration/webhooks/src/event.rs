@@ -220,7 +220,8 @@ mod tests {
                 kind: "conversation.opened".into(),
                 subject: "c2-1".into(),
                 principal: String::new(),
-                data: vec![("queue".into(), "sales".into())],
+                // The topic is left out.
+                data: vec![("queue".into(), "sales".into()), (TOPIC_FACT.into(), "debts".into())],
             },
         };
         let event = to_api("x", 2, &entry);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use ports::RecordReplica as _;
 use proto_api::v1::{ErrorReason, Role};
 use records::Records;
-use service_kit::{Entity, HOUR_MS};
+use service_kit::{CONTROL_GROUP, Entity, HOUR_MS, OutboundPause, Transaction};
 use service_testkit::{TestNode, deref_to_node, root_as};
 
 use crate::model::{ENDPOINTS_MAX, RETRY};
@@ -165,6 +165,25 @@ async fn only_selected_events_after_the_add_are_delivered() {
     assert_eq!(fixture.received(), ["evt_1767225600001_1_3"]);
     assert_eq!(fixture.backlog().await, (0, 0));
     assert!(!fixture.records(1).wants_message_events());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_delivers_no_event_until_it_is_resumed() {
+    let fixture = Fixture::start();
+    let store = &fixture.context.store;
+    let mut pause = Transaction::default();
+    pause.put(&OutboundPause::default());
+    store.commit(CONTROL_GROUP, pause).await.unwrap();
+    fixture.add(URL).await;
+    fixture.emit(1, "conversation.opened", 1);
+    fixture.advance(0).await;
+    assert!(fixture.received().is_empty());
+
+    let mut resume = Transaction::default();
+    resume.delete::<OutboundPause>(OutboundPause::ID);
+    store.commit(CONTROL_GROUP, resume).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(fixture.received().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal};
+use service_kit::block_list::{BLOCK_KIND, Blocked};
 use service_kit::testing::reachable_node;
-use service_kit::{ClusterNode, Incidents};
+use service_kit::{CONTROL_GROUP, ClusterNode, Incidents, Transaction};
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::{Hotlines, settings, v1};
@@ -165,6 +166,27 @@ async fn other_requests_and_sources_get_no_redirect() {
         }
     }
     assert_eq!(fixture.send(request("ACK", 1), CARRIER), None);
+}
+
+/// An entry of the block list, which the `tickets` service writes.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Block {
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+service_kit::entity!(|block| Block { kind: BLOCK_KIND, id: block.id.clone() });
+
+#[tokio::test]
+async fn blocked_caller_is_declined() {
+    let fixture = Fixture::new().await;
+    let mut writes = Transaction::default();
+    writes.put(&Block { id: Blocked::Phone("+49691234567").id() });
+    fixture.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+    for (call, caller, status) in [(1, "+49691234567", "603"), (2, "+49691234568", "302")] {
+        let answer = fixture.answer(&request("INVITE", call).replace("ann", caller));
+        assert!(answer.starts_with(&format!("SIP/2.0 {status} ")), "{answer}");
+    }
 }
 
 #[tokio::test]

@@ -11,8 +11,9 @@ use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
+use service_kit::redaction::Secrets;
 use service_kit::testing::FixedStaff;
-use service_kit::{ConversationTags, DAY_MS, Snapshot, Store};
+use service_kit::{ConversationTags, DAY_MS, DataSubject, Redaction, Snapshot, Store};
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::stored::Grant;
@@ -469,4 +470,21 @@ async fn ended_conversation_takes_fifty_late_notes_that_only_its_readers_see() {
     let former =
         Principal { name: FORMER.to_owned(), agent: FORMER.to_owned(), ..STAFF.principal(OWNER) };
     assert_eq!(desk.call_as(former, read).await.unwrap().late_notes, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn summary_and_consultation_are_redacted_and_erased() {
+    let desk = Fixture::start();
+    desk.ok(OWNER, disposition("resolved")).await;
+    desk.ok(OWNER, consult("a", COLLEAGUE)).await;
+    let data = desk.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject { conversation_ids: vec![ID.to_owned()], ..DataSubject::default() };
+
+    let secrets = Secrets::new(&strings(&["private", "refund"]));
+    data.redact(&subject, &Redaction { secrets, ..Redaction::default() }).await.unwrap();
+    let exported = data.export(&subject).await.unwrap();
+    assert_eq!(exported[0].1["summary"], "███ summary");
+    assert_eq!(exported[1].1["consultation"], "Can we ███ this?");
+    data.erase(&subject).await.unwrap();
+    assert!(data.export(&subject).await.unwrap().is_empty());
 }

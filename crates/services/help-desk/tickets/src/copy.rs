@@ -14,7 +14,7 @@ use proto_api::v1::{
     Author, ConversationState, ConversationSummary, InternalNote,
     SupervisorServiceGetTranscriptResponse, TranscriptItem,
 };
-use service_kit::{CallFacts, Purpose, has_ended};
+use service_kit::{CallFacts, Purpose, has_ended, owner};
 use ticket_records::start::{DEFAULT_SUBJECT, subject_of};
 
 use crate::edit::{Actor, Edit};
@@ -163,14 +163,6 @@ pub(crate) fn is_service(author: &Author) -> bool {
 /// Returns true if staff have opened a conversation outside any ticket, and its customer is silent.
 pub(crate) fn is_started_by_staff(conversation: &ConversationSummary) -> bool {
     conversation.outbound && conversation.thread.is_empty()
-}
-
-/// Returns the agent who handles a conversation, or an empty string.
-pub(crate) fn owner(conversation: &ConversationSummary) -> &str {
-    match conversation.state() {
-        ConversationState::Active | ConversationState::OnHold => &conversation.agent,
-        _ => "",
-    }
 }
 
 /// The items and notes that follow a cursor, in the order in which they were written.

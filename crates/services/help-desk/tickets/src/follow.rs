@@ -16,12 +16,12 @@ use requests::errors::{is_conversation_over, is_target_unavailable, is_transient
 use requests::validate;
 use service_kit::{
     CELL_WAIT, Entity as _, Transaction, UnverifiedAccess, contended, locate_conversation,
-    not_allowed,
+    not_allowed, owner,
 };
 use ticket_records::model::user_of;
 
 use crate::Service;
-use crate::copy::{FOLLOW_REASON, SYSTEM, owner};
+use crate::copy::{FOLLOW_REASON, SYSTEM};
 use crate::edit::{Actor, Edit};
 use crate::messages::Comment;
 use crate::stored::{EntryRecord, Exchange, OpenConversation, TicketRecord};

@@ -1,6 +1,6 @@
 //! Tests of email tickets.
 
-use proto_api::v1::{Attachment, ErrorReason, OpenRequest};
+use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Principal, Role};
 use service_kit::{
     DataSubject, Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail,
     PersonalData as _, SenderRisk, Tickets as _, Transaction, WaitState,
@@ -534,4 +534,20 @@ async fn answers_come_from_the_address_that_was_written_to_and_go_to_none_of_our
         assert_eq!([sent.to, sent.cc], [list(&[ANN]), list(&[COURIER])]);
     }
     assert_eq!(fixture.sent()[0].mail.alias, "billing@acme.example");
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_may_not_read_tickets_writes_only_to_the_customer() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    for (scopes, recipient, refusal) in [
+        (list(&["tickets:write"]), EVE, Some(ErrorReason::PermissionDenied)),
+        (list(&["tickets:write"]), ANN, None),
+        (list(&["tickets:write", "tickets:read"]), EVE, None),
+    ] {
+        let role = Role::Integration.into();
+        let key = Principal { role, name: "erp".to_owned(), scopes, ..Default::default() };
+        let reply = ReplyToTicketRequest { mail: to(&[recipient]), ..answer(&id, Status::Open) };
+        assert_eq!(fixture.call_as(key, reply).await.err(), refusal, "{recipient}");
+    }
 }

@@ -5,7 +5,7 @@ use service_kit::{CustomerAccess, DataSubject, Delivery, PersonalData as _, Tick
 
 use crate::fixture_test::{Fixture, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
-use crate::service_test::changes;
+use crate::service_test::{changes, comment};
 use crate::sync_test::{answer, ask};
 use crate::v1::{TicketStatus as Status, *};
 
@@ -333,4 +333,38 @@ async fn subtask_follows_merges_into_another_cell_and_back() {
         let subtasks = fixture.read("root", kept).await.unwrap().subtasks;
         assert_eq!(Vec::from_iter(subtasks.iter().map(|task| &task.parent_id)), [kept]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn live_chat_can_only_be_the_target_of_a_merge() {
+    let fixture = Fixture::start();
+    let (_, chat) = ask(&fixture, "web-us").await;
+    let other = write(&fixture, ANN, "mail:a", "one").await;
+    assert_eq!(merge(&fixture, &chat, &other).await, Err(ErrorReason::NotAllowed));
+    merge(&fixture, &other, &chat).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn redaction_waits_for_the_cell_of_a_merged_ticket() {
+    let fixture = Fixture::start();
+    let kept = fixture.create(|_| {}).await;
+    let merged = fixture.create(|request| request.account = "web-de".to_owned()).await;
+    let note = comment("PIN 4711", false);
+    fixture.update(&merged, |request| request.comment = note).await.unwrap();
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let entries = fixture.read("root", &kept).await.unwrap().entries;
+    let redact = RedactEntryRequest {
+        ticket_id: kept,
+        sequence: entries.iter().find(|entry| entry.text == "PIN 4711").unwrap().sequence,
+        texts: vec!["4711".to_owned()],
+        ..Default::default()
+    };
+
+    fixture.memory.groups[2].set_quorum(false);
+    assert!(!fixture.call("root", redact).await.unwrap().complete);
+    fixture.pass(10).await;
+    fixture.memory.groups[2].set_quorum(true);
+    fixture.pass(2).await;
+    let texts = fixture.texts(&merged).await;
+    assert!(texts.iter().any(|text| text == "PIN ███"), "{texts:?}");
 }

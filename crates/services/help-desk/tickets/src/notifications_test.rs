@@ -1,7 +1,7 @@
 //! Tests of the notifications that leave the console.
 
 use proto_api::v1::ErrorReason::{FieldInvalid, NotAllowed, PermissionDenied};
-use service_kit::{ChatMention, Tickets as _, Transaction};
+use service_kit::{CONTROL_GROUP, ChatMention, OutboundPause, Tickets as _, Transaction};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE};
 use crate::v1::*;
@@ -50,6 +50,16 @@ async fn assignment_is_mailed_in_the_users_language_without_the_customers_words(
     assert!(mail.recipient.unwrap().customer.starts_with(FELIX));
     assert!(mail.text.contains(&format!("/inbox/notifications/{id}")), "{}", mail.text);
     assert!(!mail.text.contains("Lost bag") && !mail.text.contains(" ann"), "{}", mail.text);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_sends_no_notification() {
+    let fixture = Fixture::start();
+    let mut pause = Transaction::default();
+    pause.put(&OutboundPause::default());
+    fixture.service.context.store.commit(CONTROL_GROUP, pause).await.unwrap();
+    create_for(&fixture, FELIX).await;
+    assert_eq!(subjects_after(&fixture, 5).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -258,3 +258,15 @@ async fn empty_conversation_is_routed_and_its_ticket_takes_its_priority() {
     let ticket = fixture.ticket(&fixture.ticket_of(&conversation).await).await;
     assert_eq!((ticket.priority(), &*ticket.assignee), (Priority::High, GRACE));
 }
+
+#[tokio::test(start_paused = true)]
+async fn agent_who_is_given_an_overdue_mail_has_half_an_hour() {
+    let fixture = Fixture::start();
+    let id = receive_mail(&fixture, "one").await;
+    fixture.pass(2 * DAY).await;
+    assign(&fixture, &id, GRACE).await;
+    fixture.pass(29).await;
+    assert!(!fixture.ticket(&id).await.released);
+    fixture.pass(1).await;
+    assert!(fixture.ticket(&id).await.released);
+}

@@ -46,7 +46,7 @@ pub(crate) fn rule(
     }
 }
 
-fn tagging(tag: &'static str) -> impl FnOnce(&mut RuleActions) {
+pub(crate) fn tagging(tag: &'static str) -> impl FnOnce(&mut RuleActions) {
     move |actions| actions.changes = changes(|changes| changes.add_tags = list(&[tag]))
 }
 
@@ -382,4 +382,15 @@ async fn macro_answers_in_the_callers_name_once_and_leaves_an_unseen_message_ope
     assert_eq!(fixture.outcomes(&mailed).await, [RuleOutcome::Notified]);
     let offered = fixture.call("root", ListMacrosRequest { ticket_id: taken }).await.unwrap();
     assert!(offered.macros.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_sends_at_most_five_automatic_mails() {
+    let fixture = Fixture::start();
+    let answering = |name: &str| {
+        rule(name, Trigger::CustomerWrote, &[], replying("One moment", Status::Unspecified))
+    };
+    fixture.set_rules(["A", "B", "C", "D", "E", "F"].map(answering).into()).await.unwrap();
+    deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    assert_eq!(fixture.sent().len(), 5);
 }

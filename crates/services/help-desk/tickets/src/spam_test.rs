@@ -3,9 +3,11 @@
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 use service_kit::block_list::Blocked;
-use service_kit::{DataSubject, Tickets as _};
+use service_kit::{DataSubject, SenderRisk, Tickets as _};
 
 use crate::fixture_test::{Fixture, GRACE, address, staff};
+use crate::mail_test::{ANN, deliver, mail};
+use crate::rules_test::{condition, rule, tagging};
 use crate::service_test::DAY;
 use crate::v1::{TicketStatus as Status, *};
 
@@ -137,4 +139,35 @@ async fn entries_are_validated_need_an_unlimited_caller_and_are_erased() {
     let subject = DataSubject { identity, ..DataSubject::default() };
     service_kit::PersonalData::erase(&*fixture.service, &subject).await.unwrap();
     assert!(!context.is_blocked(Blocked::Email("eve@example.com")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_whose_sender_is_in_doubt_blocks_no_one() {
+    let fixture = Fixture::start();
+    for (text, risk, blocked) in [
+        ("forged", Some(SenderRisk::FailedChecks), 0),
+        ("form", Some(SenderRisk::ContactForm), 0),
+        ("genuine", None, 1),
+    ] {
+        let envelope = mail(ANN, text, |mail| mail.sender_risk = risk);
+        let id = deliver(&fixture, ANN, &format!("mail:{text}"), envelope).await;
+        let outcome = fixture.call("root", mark(&id, SpamBlock::Sender)).await.unwrap();
+        assert_eq!((outcome.marked, outcome.blocked), (1, blocked), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_rule_runs_on_spam() {
+    let fixture = Fixture::start();
+    let is_resolved = condition(ConditionField::Status, Comparison::Is, &["resolved"]);
+    let done = rule("Done", RuleTrigger::Matched, &[is_resolved], tagging("done"));
+    fixture.set_rules(vec![done]).await.unwrap();
+    let ordinary = fixture.create(|_| {}).await;
+    assert_eq!(fixture.move_to(&ordinary, Status::Resolved).await.tags, ["done"]);
+
+    let (_, id) = chat(&fixture, "eve").await;
+    fixture.call("root", mark(&id, SpamBlock::None)).await.unwrap();
+    fixture.pass(1).await;
+    let ticket = fixture.ticket(&id).await;
+    assert!(ticket.spam && ticket.tags.is_empty());
 }

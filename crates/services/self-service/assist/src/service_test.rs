@@ -14,9 +14,11 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
 use requests::methods::Handlers;
 use serde_json::{Value, json};
+use service_kit::redaction::Secrets;
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, Models as _, PersonalData as _, ReplySources, SecretPurpose, Transaction,
+    Dialogue, Dialogues, Models as _, PersonalData as _, Redaction, ReplySources, SecretPurpose,
+    Transaction,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing, provide};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -547,6 +549,11 @@ async fn a_message_keeps_a_translation_for_each_language_until_its_customer_is_e
         Vec::from_iter(exported.iter().map(|record| &record.1["language"])),
         ["en", "zh", "de"]
     );
+    let redaction =
+        Redaction { secrets: Secrets::new(&["你好".to_owned()]), ..Default::default() };
+    fixture.assist.redact(&subject(CONVERSATION), &redaction).await.unwrap();
+    let exported = fixture.assist.export(&subject(CONVERSATION)).await.unwrap();
+    assert_eq!(Vec::from_iter(exported.iter().map(|record| &record.1["original"])), ["███"]);
     fixture.assist.erase(&subject(CONVERSATION)).await.unwrap();
     assert_eq!(fixture.stored(OWNER).await, []);
 }

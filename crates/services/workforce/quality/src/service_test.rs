@@ -7,8 +7,9 @@ use ports::RecordReplica as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use requests::methods::Handlers;
+use service_kit::redaction::Secrets;
 use service_kit::testing::{FixedStaff, MemoryTickets};
-use service_kit::{Address, Coaching, DAY_MS, DataSubject, TrainingTask};
+use service_kit::{Address, Coaching, DAY_MS, DataSubject, Redaction, TrainingTask};
 use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 
 use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
@@ -502,6 +503,12 @@ async fn reviews_are_exported_and_erased_with_their_customer() {
     let link = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
     let exported = link.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["feedback"][0]["summary"], "Ann was waiting");
+    let secrets = Secrets::new(&["Ann".to_owned()]);
+    let reviewed =
+        DataSubject { identity: subject.identity.clone(), conversation_ids: vec![ID.to_owned()] };
+    link.redact(&reviewed, &Redaction { secrets, ..Redaction::default() }).await.unwrap();
+    let exported = link.export(&subject).await.unwrap();
+    assert_eq!(exported[0].1["feedback"][0]["summary"], "███ was waiting");
     link.erase(&subject).await.unwrap();
     assert_eq!(link.export(&subject).await.unwrap(), []);
     assert_eq!(fixture.list("sue").await, []);

@@ -679,6 +679,17 @@ async fn subscription_pauses_after_a_reset_of_its_editors_password() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn restored_cluster_sends_no_scheduled_report() {
+    let fixture = Fixture::start(64);
+    let mut pause = service_kit::Transaction::default();
+    pause.put(&service_kit::OutboundPause::default());
+    fixture.context.store.commit(service_kit::CONTROL_GROUP, pause).await.unwrap();
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    fixture.pass(18 * HOUR_MS).await;
+    assert!(fixture.memory.outbox().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn subscription_shows_that_its_mailbox_is_gone() {
     let fixture = Fixture::start(64);
     fixture.call(subscribe(|_| ())).await.unwrap();

@@ -32,6 +32,9 @@ fn full_cell_refuses_new_conversations_but_serves_existing_ones() {
             if limit == CONVERSATIONS_MAX && retry_after_ms > 0),
         "{refused:?}"
     );
+    let mail = Open { asynchronous: true, ..acd.open_command("xia") };
+    let refused = apply_unchecked(&mut acd, Command::Open(mail));
+    assert!(matches!(refused, Err(Refusal::CellFull { limit: 1_600_000, .. })), "{refused:?}");
     let again = acd.open_command("zoe");
     let joined = apply_unchecked(&mut acd, Command::Open(again));
     assert!(matches!(joined, Ok(CommandResult::Opened(opened)) if opened.conversation == id));

@@ -308,5 +308,9 @@ async fn erasure_removes_reviews_from_exported_files_and_keeps_scores() {
 
     assert_eq!(surveyed_and_reviewed(&center).await, [ids, kept]);
     assert_eq!(read(&center, "segments", "started_at").await.len(), 2);
+    for table in ["segments", "tickets", "waits", "survey_answers", "reviews"] {
+        let rows = format!("{:?}", read(&center, table, "").await).to_lowercase();
+        assert!(!rows.contains("fay"), "{table} names a customer: {rows}");
+    }
     center.dev.shutdown().await;
 }

@@ -36,7 +36,7 @@ fn check_file(tree: &Tree, anchors: &Anchors<'_>, file: &TextFile, findings: &mu
 }
 
 /// Returns the lines outside fenced code blocks, with 1-based line numbers and inline code removed.
-fn prose(text: &str) -> Vec<(usize, String)> {
+pub fn prose(text: &str) -> Vec<(usize, String)> {
     let mut fenced = false;
     let mut lines = Vec::new();
     for (at, line) in text.lines().enumerate() {

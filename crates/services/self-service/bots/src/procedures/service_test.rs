@@ -13,11 +13,12 @@ use proto_api::v1::{self as api, ConversationSummary, ErrorReason, Principal, Re
 use records::Key;
 use requests::errors::not_found;
 use requests::methods::Handlers;
+use service_kit::redaction::Secrets;
 use service_kit::testing::{self, MemoryAuditLog, MemoryTickets};
 use service_kit::{
-    Address, CONTROL_GROUP, CustomerAccess, Dialogue, Dialogues, Entity as _, OutboundPause,
-    SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _, Transaction,
-    UnverifiedAccess,
+    Address, CONTROL_GROUP, CustomerAccess, DataSubject, Dialogue, Dialogues, Entity as _,
+    OutboundPause, Redaction, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _,
+    Transaction, UnverifiedAccess,
 };
 use service_testkit::{
     SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
@@ -254,6 +255,17 @@ fn request(id: &str, order: &str) -> v1::RunProcedureRequest {
         values: call(order).values,
         vouched: false,
     }
+}
+
+#[tokio::test]
+async fn account_with_a_residency_runs_only_the_procedures_that_list_it() {
+    let fixture = Fixture::new().await;
+    let account = conversation("c1-1").account;
+    fixture.restrict_account(&account, &["fra"]);
+    assert!(fixture.service.runnable_procedures(&account).unwrap().is_empty());
+    assert!(fixture.service.offered_procedures(&account).unwrap().is_empty());
+    fixture.edit(|procedure| procedure.accounts = vec![account.clone()]).await;
+    assert_eq!(fixture.service.runnable_procedures(&account).unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -546,10 +558,19 @@ async fn secret_cannot_be_sent_to_another_server() {
 #[tokio::test]
 async fn runs_are_exported_and_erased_with_their_customer() {
     let fixture = Fixture::new().await;
-    fixture.run_as("noah", &request(TICKET, "A1")).await.unwrap();
+    fixture.run_as("noah", &request(TICKET, "A123")).await.unwrap();
     let customer = Address::of(&conversation("c1-1"));
     let exported = fixture.service.export_runs(&customer).await.unwrap();
-    assert_eq!(exported[0].1["values"]["order"], "A1");
+    assert_eq!(exported[0].1["values"]["order"], "A123");
+    let subject = DataSubject { identity: customer.clone(), ..DataSubject::default() };
+    let redaction = Redaction {
+        secrets: Secrets::new(&["A123".to_owned()]),
+        ticket_ids: [TICKET.to_owned()].into(),
+        ..Redaction::default()
+    };
+    fixture.service.redact_runs(&subject, &redaction).await.unwrap();
+    let exported = fixture.service.export_runs(&customer).await.unwrap();
+    assert_eq!(exported[0].1["values"]["order"], "███");
     fixture.service.erase_runs(&customer).await.unwrap();
     assert!(fixture.service.export_runs(&customer).await.unwrap().is_empty());
 }
