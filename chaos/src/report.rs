@@ -352,8 +352,11 @@ impl ScenarioReport {
                 push_line(format!("  {what}: {}", format_recovery_times(served)));
             }
         }
-        push_line(self.cluster_text());
-        push_line(self.unreported_failures_text());
+        // A week measures none of these.
+        if self.week.is_none() {
+            push_line(self.cluster_text());
+            push_line(self.unreported_failures_text());
+        }
         self.optional_metrics_text().into_iter().for_each(&mut push_line);
         self.flood.iter().map(format_flood_metrics).for_each(&mut push_line);
         for check in &self.checks_passed {

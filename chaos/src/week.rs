@@ -46,6 +46,8 @@ use crate::report::ScenarioReport;
 use crate::run::{Options, print_event};
 use crate::scenario::{self, Scenario};
 
+/// The longest time that a run may take.
+const DURATION_MAX: Duration = Duration::from_secs(30 * 60);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the last answers may take without any of them arriving. A message on the messenger waits
 /// five minutes for an assignee who is absent, but by then every agent has signed in again.
@@ -93,6 +95,9 @@ pub async fn run(
     let week = Week { scenario, company: &company, operator: &operator, dir };
     if let Err(error) = Box::pin(week.live(&mut servers, out)).await {
         office.violation(format!("the week has ended early: {error:#}"));
+    }
+    if Duration::from_micros(office.ledger.now_us()) > DURATION_MAX {
+        office.violation(format!("the run has taken more than {DURATION_MAX:?}"));
     }
     let mut report = ScenarioReport::new(scenario);
     let mut log = office.take_log();

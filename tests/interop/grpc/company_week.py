@@ -118,7 +118,12 @@ def read(channel, conversation_id, customer, replies):
     try:
         for item in follow(ConversationServiceStub(channel), conversation_id):
             if item.HasField("message"):
-                files = [download(channel, conversation_id, file) for file in item.message.attachments]
+                try:
+                    files = [download(channel, conversation_id, file) for file in item.message.attachments]
+                except (grpc.RpcError, OSError) as error:
+                    # The text has arrived, so only the file counts as lost.
+                    failures.append(f"a file in {conversation_id}: {error}")
+                    files = []
                 shown = {"copy": str(item.sequence), "text": item.message.text, "files": files}
                 if ledger("customer_saw", customer=customer, **shown):
                     replies.put(True)

@@ -213,6 +213,12 @@ fn message_with_an_unknown_outcome_may_only_be_missing_everywhere() {
 }
 
 #[test]
+fn reply_that_has_arrived_is_an_answer_even_if_its_agent_never_learned_that() {
+    let forget = |run: &mut Run| run.record.messages[1].outcome = Outcome::Unknown;
+    assert_eq!(count(Check::RequestsUnanswered, forget), 0);
+}
+
+#[test]
 fn request_that_is_resolved_unseen_is_lost() {
     let write_again = |run: &mut Run| {
         run.send(MAIL, 60, None);

@@ -207,16 +207,23 @@ impl Record {
         self.customers[message.customer.0].channel
     }
 
-    /// Returns the acknowledged requests that no acknowledged reply answers.
+    /// Returns the acknowledged requests without a reply that was acknowledged or has arrived.
     pub(super) fn unanswered(&self) -> BTreeSet<MessageId> {
-        let acknowledged = || self.messages().filter(|(_, message)| message.is_acknowledged());
-        let mut answered = BTreeMap::new();
-        for (_, message) in acknowledged() {
-            let latest = answered.entry(message.customer).or_insert(None);
-            *latest = message.reply.as_ref().map(|reply| reply.answers).max(*latest);
+        let deliveries = self.deliveries();
+        let mut answered = BTreeSet::new();
+        for (id, message) in self.messages() {
+            if let Some(reply) = &message.reply
+                && (message.is_acknowledged() || deliveries.contains_key(&id))
+            {
+                answered.insert((message.customer, reply.answers));
+            }
         }
-        let requests = acknowledged().filter(|(_, message)| message.reply.is_none());
-        let waiting = requests.filter(|(id, message)| answered[&message.customer] < Some(*id));
+        let waiting = self.messages().filter(|(id, message)| {
+            // A reply also answers the customer's earlier requests.
+            let next = answered.range((message.customer, *id)..).next();
+            let is_answered = next.is_some_and(|(customer, _)| *customer == message.customer);
+            message.reply.is_none() && message.is_acknowledged() && !is_answered
+        });
         waiting.map(|(id, _)| id).collect()
     }
 

@@ -97,8 +97,8 @@ impl Run {
     }
 
     fn change_file(&mut self) -> Option<()> {
-        let id = self.find(|message| !message.files.is_empty())?;
-        self.ticket_with(id)?.files.iter_mut().for_each(|file| file.0 ^= 1);
+        let id = self.find(|message| message.reply.is_none() && !message.files.is_empty())?;
+        self.ticket_with(id)?.files.iter_mut().for_each(|file| file.0 = !file.0);
         Some(())
     }
 

@@ -82,6 +82,8 @@ pub struct LocalCluster {
     binary: PathBuf,
     /// Overrides passed to every node with `--set`. They are not in the configuration files.
     overrides: Vec<String>,
+    /// What `antiphon init` has printed, which includes the recovery key. It outlives the first node.
+    init_output: String,
     /// An admin token that every node accepts for 24 hours.
     pub token: String,
     /// The nodes, in join order.
@@ -111,6 +113,7 @@ impl LocalCluster {
         let mut cluster = Self {
             binary: binary.to_owned(),
             overrides: setup.overrides.clone(),
+            init_output: String::new(),
             token: String::new(),
             nodes: Vec::new(),
         };
@@ -124,6 +127,7 @@ impl LocalCluster {
             cluster.nodes.push(node);
         }
         cluster.init(setup).await?;
+        cluster.init_output = cluster.log_output(0);
         cluster.serve_first().await?;
         if !setup.starts_alone {
             cluster.join_others().await?;
@@ -141,6 +145,7 @@ impl LocalCluster {
         let mut cluster = Self {
             binary: binary.to_owned(),
             overrides: Vec::new(),
+            init_output: String::new(),
             token: String::new(),
             nodes: vec![LocalNode::prepare(dir, NodeLocation::local(SITES[0].0, SITES[0].1))?],
         };
@@ -199,8 +204,7 @@ impl LocalCluster {
     /// Restores the first node of a destroyed cluster from the newest backup in the directory
     /// `from`, and waits until it responds. `join_others` completes the cluster.
     pub async fn restore(&mut self, from: &Path) -> anyhow::Result<()> {
-        let log = self.log_output(0);
-        let key = log.lines().find_map(|it| it.strip_prefix("recovery key: "));
+        let key = self.init_output.lines().find_map(|it| it.strip_prefix("recovery key: "));
         let key = key.context("`antiphon init` printed no recovery key")?;
         let mut command = self.command(0, &["backup", "restore"]);
         command.arg("--from").arg(from);
