@@ -18,7 +18,6 @@ mod operator;
 mod parties;
 mod plan;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -272,18 +271,9 @@ impl Week<'_> {
     }
 
     async fn monitor_health(&self) {
-        let mut known = BTreeSet::<String>::new();
         loop {
             let admin = self.operator.admin();
-            let (problems, ()) =
-                tokio::join!(self.ledger().poll_health(&admin), sleep(HEALTH_INTERVAL));
-            for problem in problems.difference(&known) {
-                self.office().note(format!("a problem has begun: {problem}"));
-            }
-            for problem in known.difference(&problems) {
-                self.office().note(format!("a problem has ended: {problem}"));
-            }
-            known = problems;
+            tokio::join!(self.ledger().poll_health(&admin), sleep(HEALTH_INTERVAL));
         }
     }
 

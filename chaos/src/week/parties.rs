@@ -105,7 +105,8 @@ impl GrpcClient {
         ledger: &Ledger,
         out: &Path,
     ) -> anyhow::Result<Self> {
-        let request = json!({"name": "integrator", "scopes": ["conversations:write"]});
+        let scopes = ["conversations:write", "supervisor:read"];
+        let request = json!({"name": "integrator", "scopes": scopes});
         let created = admin.change("auth.v1.ApiKeyService/CreateApiKey", request).await?;
         let key = created["key"].as_str().context("the response has no key")?;
         let mut command = name.command(site, "python3");

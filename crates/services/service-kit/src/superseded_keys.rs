@@ -18,7 +18,7 @@ pub struct SupersededKey {
 }
 
 crate::entity!(|superseded| SupersededKey {
-    kind: keyring::SUPERSEDED_KEY_KIND,
+    kind: "superseded_key",
     reserved: true,
     id: superseded.key_id.to_string(),
 });

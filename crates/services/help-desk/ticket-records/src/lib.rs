@@ -6,7 +6,6 @@
 //! - Configuration: [`model::Policy`] is everything outside a ticket that the rules depend on, such
 //!   as the [`settings`]. [`check`] validates values against it.
 //! - Parts of a ticket: [`clock`], [`mail`], `routing`, and what it has at its [`start`].
-//!   `restore` has the jobs that it repeats after a restore.
 //! - Moving: [`imported`] and [`exported`] convert between tickets and the threads of other help desks.
 //! - Views: [`criteria`] selects tickets, [`scan`] reads a page of them, and [`counts`] counts them.
 //!   [`backlog`] has the wallboard's figures.
@@ -35,7 +34,6 @@ pub mod mail;
 pub mod model;
 mod presence;
 pub mod reply_address;
-mod restore;
 mod routing;
 pub mod rules;
 pub mod scan;

@@ -54,7 +54,9 @@ impl Worker for Jobs {
         }
         let gap = FeedGap::before(entry, self.name(), records)?;
         restate::schedule(records, entry, gap, writes)?;
-        rescan::schedule(records, entry, gap, writes)?;
+        if let Some(gap) = gap {
+            rescan::schedule(records, gap.from_wall_ms..gap.to_wall_ms, writes)?;
+        }
         let fact = |name: &str| event_fact(&entry.event, name);
         if fact("synthetic") == "true" {
             return Ok(());

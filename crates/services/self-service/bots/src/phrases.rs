@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use text::{fold, is_east_asian, simplified};
+use service_kit::is_east_asian;
+use text::{fold, simplified};
 
 const FILES: [&str; 12] = [
     include_str!("../phrases/ar.txt"),
