@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use testkit::cluster::NodeLocation;
 
 use crate::client_runtime::ClientRuntime;
+use crate::machine::Machine;
 use crate::scenario::Scenario;
 use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 
@@ -78,7 +79,8 @@ impl TestNetwork {
     }
 
     /// Returns where each node runs, including its site and IP address, in node index order.
-    pub fn placements(&self, scenario: &Scenario) -> Vec<NodeLocation> {
+    /// `machines` has one machine for each node, in the same order.
+    pub fn placements(&self, scenario: &Scenario, machines: &[Machine]) -> Vec<NodeLocation> {
         let location = |at: usize| {
             let namespace = self.wan.as_ref().map(|wide| &wide.nodes[at]);
             NodeLocation {
@@ -89,7 +91,7 @@ impl TestNetwork {
                 ip: namespace.map(|space| IpAddr::V4(space.address())),
                 port_offset: 0,
                 command_prefix: namespace.map(Namespace::command).unwrap_or_default(),
-                env: Vec::new(),
+                env: machines[at].env(),
                 client_deps: Some(self.observer.client_deps()),
             }
         };

@@ -220,12 +220,8 @@ impl<'r> ScenarioRun<'r> {
     ) -> anyhow::Result<Self> {
         let config_path = dir.join("routing.toml");
         std::fs::write(&config_path, routing_config(scenario))?;
-        let mut locations = network.placements(scenario);
-        for (location, machine) in locations.iter_mut().zip(&machines) {
-            location.env = machine.env();
-        }
         let setup = ClusterSetup {
-            locations,
+            locations: network.placements(scenario, &machines),
             overrides: scenario.set.clone(),
             profile: Some(scenario.profile.clone()),
             one_cell: false,

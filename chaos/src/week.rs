@@ -123,12 +123,8 @@ async fn start_cluster<'a>(
     let machines = machine::create_all(scenario, dir)?;
     let routing = dir.join("routing.toml");
     std::fs::write(&routing, company::routing_config(&scenario.sites, size))?;
-    let mut locations = network.placements(scenario);
-    for (location, machine) in locations.iter_mut().zip(&machines) {
-        location.env = machine.env();
-    }
     let setup = ClusterSetup {
-        locations,
+        locations: network.placements(scenario, &machines),
         overrides: scenario.set.clone(),
         profile: Some(scenario.profile.clone()),
         routing_config: Some(routing),
