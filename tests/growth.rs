@@ -1,16 +1,23 @@
-//! Tests growing from `antiphon start` to three sites, with the commands that an operator runs.
+//! Tests growing from `antiphon start` to three sites, and promoting the second of two, with the commands
+//! that an operator runs.
 
 use anyhow::{Context as _, ensure};
 
 use crate::support::machine::Machine;
+use crate::support::wait_until;
 
-/// The first server, and the flags with which to call it as an admin.
+/// A server, and the flags with which to call it as an admin.
 struct Operator<'a> {
     machine: &'a Machine,
     as_admin: String,
 }
 
-impl Operator<'_> {
+impl<'a> Operator<'a> {
+    async fn at(machine: &'a Machine) -> anyhow::Result<Self> {
+        let token = machine.succeed("token admin --data data").await?;
+        Ok(Self { machine, as_admin: format!("--addr {} --token {}", machine.api, token.trim()) })
+    }
+
     async fn succeed(&self, line: &str) -> anyhow::Result<String> {
         self.machine.succeed(&format!("{line} {}", self.as_admin)).await
     }
@@ -31,18 +38,21 @@ impl Operator<'_> {
     }
 }
 
+/// Returns the command that starts the first server on its free ports.
+fn start_command(server: &Machine) -> String {
+    let Machine { api, peer, admin, .. } = server;
+    format!(
+        "start --data data --set listen.api={api} --set listen.peer={peer} --set listen.admin={admin} \
+         --set log.level=error"
+    )
+}
+
 #[tokio::test]
 async fn renamed_single_node_grows_to_three_sites() -> anyhow::Result<()> {
     let [fra, sha, iad] = [Machine::new()?, Machine::new()?, Machine::new()?];
-    let Machine { api, peer, admin, .. } = &fra;
-    let start = format!(
-        "start --data data --set listen.api={api} --set listen.peer={peer} --set listen.admin={admin} \
-         --set log.level=error"
-    );
+    let start = start_command(&fra);
     let mut first = fra.start_until(&start, "/setup#").await?;
-    let token = fra.succeed("token admin --data data").await?;
-    let operator =
-        Operator { machine: &fra, as_admin: format!("--addr {api} --token {}", token.trim()) };
+    let operator = Operator::at(&fra).await?;
     operator.succeed("user invite ada@example.com --role admin --answers").await?;
     operator.succeed("user add sam --role supervisor --site main --generate-password").await?;
     operator.succeed("user add bo --role admin --generate-password").await?;
@@ -78,4 +88,41 @@ async fn renamed_single_node_grows_to_three_sites() -> anyhow::Result<()> {
     ensure!(status.contains("tolerates the loss of 1 node or 1 site"), "{status}");
     ensure!(operator.succeed("routing show").await?.contains("[site.iad]"));
     Ok(())
+}
+
+#[tokio::test]
+async fn copy_is_promoted_only_after_the_first_site_is_lost_and_on_confirmation()
+-> anyhow::Result<()> {
+    let [fra, sha] = [Machine::new()?, Machine::new()?];
+    let mut first = fra.start_until(&start_command(&fra), "/setup#").await?;
+    let operator = Operator::at(&fra).await?;
+    operator.succeed("user invite ada@example.com --role admin --answers").await?;
+    operator.succeed("user add bo --role admin --generate-password").await?;
+    let join = operator.add_site("sha", &sha).await?;
+    let mut second = sha.start_until(&join, "site sha is ready").await?;
+    operator.succeed("status --wait healthy").await?;
+    let knows_the_voter = || async {
+        let saved = std::fs::read_to_string(sha.path("data/two-sites.toml"));
+        saved.is_ok_and(|text| text.contains("[voter]"))
+    };
+    wait_until("the copy to know its voter", knows_the_voter).await?;
+    let former_token = fra.succeed("token admin --data data").await?;
+
+    let unconfirmed = "site promote --data data";
+    let confirmed = format!("{unconfirmed} --accept-data-loss");
+    sha.run(&confirmed).await?.ensure_stderr("reason: SITE_REACHABLE")?;
+    first.kill().await?;
+    // The command can show the loss only after it has paused the running node.
+    let refused = sha.run(unconfirmed).await?;
+    refused.ensure_stderr("reason: NOT_CONFIRMED")?;
+    ensure!(refused.stdout.contains("files lost: 0"), "{refused:?}");
+
+    // This would fail if the node were no longer a copy.
+    second.kill().await?;
+    sha.succeed(&confirmed).await?;
+    let _promoted = sha.start_until("start --data data", "Sign in at").await?;
+    let users = Operator::at(&sha).await?.succeed("user list").await?;
+    ensure!(users.contains("ada"), "{users}");
+    let whoami = format!("whoami --addr {} --token {}", sha.api, former_token.trim());
+    sha.run(&whoami).await?.ensure_stderr("reason: UNAUTHENTICATED")
 }

@@ -18,6 +18,7 @@ mod operator;
 mod parties;
 mod plan;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -267,9 +268,18 @@ impl Week<'_> {
     }
 
     async fn monitor_health(&self) {
+        let mut known = BTreeSet::<String>::new();
         loop {
             let admin = self.operator.admin();
-            tokio::join!(self.ledger().poll_health(&admin), sleep(HEALTH_INTERVAL));
+            let (problems, ()) =
+                tokio::join!(self.ledger().poll_health(&admin), sleep(HEALTH_INTERVAL));
+            for problem in problems.difference(&known) {
+                self.office().note(format!("a problem has begun: {problem}"));
+            }
+            for problem in known.difference(&problems) {
+                self.office().note(format!("a problem has ended: {problem}"));
+            }
+            known = problems;
         }
     }
 

@@ -488,6 +488,20 @@ test("on a single-page site without frame storage, the chat survives, alerts and
   });
 });
 
+test("a logout in one tab removes the chat from another", async ({ page, context, cluster, team }) => {
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "My secret");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  const tab = await context.newPage();
+  await tab.goto(page.url());
+  await widgetOf(tab).locator(".launcher").waitFor();
+
+  await tab.evaluate(() => window.Antiphon.logout());
+  await button(widget, "Open chat").click();
+  await expect(widget.getByText("Hello.", { exact: true })).toBeVisible();
+  await expect(widget.getByText("My secret")).toHaveCount(0);
+});
+
 test("logout forgets a configured name, and a script that removes the frame cannot freeze the page", async ({
   page,
   cluster,

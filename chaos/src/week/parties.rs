@@ -105,8 +105,7 @@ impl GrpcClient {
         ledger: &Ledger,
         out: &Path,
     ) -> anyhow::Result<Self> {
-        let scopes = ["conversations:write", "supervisor:read"];
-        let request = json!({"name": "integrator", "scopes": scopes});
+        let request = json!({"name": "integrator", "scopes": ["conversations:write"]});
         let created = admin.change("auth.v1.ApiKeyService/CreateApiKey", request).await?;
         let key = created["key"].as_str().context("the response has no key")?;
         let mut command = name.command(site, "python3");

@@ -71,7 +71,7 @@ async function saveScreenshot(page, name, area = page) {
   await checkSize(name, PNG_BYTES_MAX);
 }
 
-/** Waits for the last of the sample data. Before that, the demo itself works as Mia, and keeps the machine busy. */
+/** Waits for the last of the sample data. Before that, the demo keeps the machine busy. */
 async function waitForSamples({ api }) {
   const count = async () => (await api("IntradayService/ListShiftRequests")).requests.length;
   await expect.poll(count, { timeout: 300_000 }).toBeGreaterThan(0);

@@ -181,16 +181,24 @@ test("a node that goes silent right after a late response is checked again", asy
   assert.equal(connection.url.value, "http://sha");
 });
 
-test("a page returns to a node that was only slow", async (context) => {
+test("a page stays away from a slow node until that has recovered", async (context) => {
   const advance = pausedClock(context);
+  let delayMs = 3_000;
   context.mock.method(globalThis, "fetch", async (url) => {
-    if (url.startsWith("http://near")) await sleep(3_000);
+    if (url.startsWith("http://near")) await sleep(delayMs);
     return Response.json({});
   });
   const connection = new Connection(["http://near", "http://far"]);
-  void connection.call("AuthService/GetIdentity", {});
-  await advance(2_000);
-  assert.equal(connection.url.value, "http://far");
-  await advance(3_000);
-  assert.equal(connection.url.value, "http://near");
+  async function nodesDuring(seconds) {
+    const nodes = [];
+    for (let second = 0; second < seconds; second += 2) {
+      void connection.call("AuthService/GetIdentity", {});
+      await advance(2_000);
+      if (connection.url.value !== nodes.at(-1)) nodes.push(connection.url.value);
+    }
+    return nodes;
+  }
+  assert.deepEqual(await nodesDuring(50), ["http://far"]);
+  delayMs = 100;
+  assert.deepEqual(await nodesDuring(30), ["http://far", "http://near"]);
 });

@@ -190,6 +190,21 @@ test("a client skips an unreachable first address", LIMIT, async () => {
   assert.ok((await client.call("SupervisorService/ListQueues")).queues.length > 0);
 });
 
+test("the session token is sent back only with localReads", LIMIT, async (t) => {
+  const realFetch = fetch;
+  let hasToken = false;
+  t.mock.method(globalThis, "fetch", (url: string, init: RequestInit) => {
+    if (url.endsWith("/ListTickets")) hasToken = new Headers(init.headers).has("antiphon-session");
+    return realFetch(url, init);
+  });
+  for (const localReads of [false, true]) {
+    const client = new Client(fra.url, { token: ADMIN_TOKEN, localReads });
+    await client.call("TicketService/ListTickets", {});
+    await client.call("TicketService/ListTickets", {});
+    assert.equal(hasToken, localReads);
+  }
+});
+
 test("a refused token is renewed", LIMIT, async () => {
   const client = new Client(fra.url, { token: "expired", renewToken: async () => ADMIN_TOKEN! });
   assert.equal((await client.call("AuthService/GetIdentity")).principal?.role, "ROLE_ADMIN");

@@ -1,5 +1,6 @@
 //! Asks each node what is healthy, and compares that with what the harness has broken.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -19,12 +20,14 @@ const NODE_GRACE_US: u64 = 5 * SECOND_US;
 const PROVIDER_GRACE_US: u64 = 20 * SECOND_US;
 
 impl Ledger {
-    /// Asks each node once for the health of the cluster and of the channel accounts.
-    pub(crate) async fn poll_health(&self, admin: &Admin) {
-        join_all(admin.nodes.iter().map(|node| self.poll_node(admin, node))).await;
+    /// Asks each node once for the health of the cluster and of the channel accounts. Returns the
+    /// cluster's problems.
+    pub(crate) async fn poll_health(&self, admin: &Admin) -> BTreeSet<String> {
+        let problems = join_all(admin.nodes.iter().map(|node| self.poll_node(admin, node))).await;
+        problems.into_iter().flatten().collect()
     }
 
-    async fn poll_node(&self, admin: &Admin, node: &str) {
+    async fn poll_node(&self, admin: &Admin, node: &str) -> Vec<String> {
         let asked_us = self.now_us();
         let (status, channels) = tokio::join!(
             ask(admin, node, "api.v1.ClusterService/GetStatus"),
@@ -36,7 +39,7 @@ impl Ledger {
             let node = node.to_owned();
             record.claims.push(Claim { node, subject, is_healthy, asked_us, answered_us });
         };
-        if let Some(status) = status {
+        if let Some(status) = &status {
             enter(Subject::Cluster, status["health"] == "HEALTH_OK");
         }
         for channel in items(&channels.unwrap_or_default()["channels"]) {
@@ -47,6 +50,12 @@ impl Ledger {
                 enter(Subject::Account(account.to_owned()), health == "CHANNEL_HEALTH_UP");
             }
         }
+        let status = status.unwrap_or_default();
+        let mut problems = Vec::new();
+        for problem in items(&status["problems"]) {
+            problems.extend(problem.as_str().map(str::to_owned));
+        }
+        problems
     }
 }
 

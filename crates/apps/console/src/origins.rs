@@ -6,6 +6,14 @@ use std::net::IpAddr;
 use crate::Console;
 
 impl Console {
+    /// Like [`Self::allows_origin`], but returns `None` instead of refusing an origin while the node
+    /// has no control state, which holds the cluster's addresses.
+    pub fn check_origin(&self, origin: &str, host: &str) -> Option<bool> {
+        let has_state = (self.node.control)().member_nodes().next().is_some();
+        let is_allowed = self.allows_origin(origin, host);
+        (is_allowed || has_state).then_some(is_allowed)
+    }
+
     /// Returns true if a page from `origin` may call the API with a request that is sent to `host`.
     pub fn allows_origin(&self, origin: &str, host: &str) -> bool {
         let is_same_origin = config::is_origin(origin)

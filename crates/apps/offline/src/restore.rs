@@ -43,11 +43,12 @@ pub async fn restore(
     for cell in &cells {
         backup.verify(*cell).await?;
     }
-    let backup::v1::Backup { backup_id, finished_wall_ms, .. } = backup.summary();
+    let backup::v1::Backup { backup_id, started_wall_ms, finished_wall_ms, .. } = backup.summary();
     let keyring = backup.cluster_key()?;
     let mut txns = RestoredErasures::to_txns(&backup_id, &backup.later_erasures().await?);
     txns.push(OutboundPause { backup_id }.to_txn());
-    let mut restore = plan.begin(config, env, &keyring, finished_wall_ms, txns).await?;
+    let backup_ms = started_wall_ms..finished_wall_ms;
+    let mut restore = plan.begin(config, env, &keyring, backup_ms, txns).await?;
     for cell in cells {
         let rows = backup.rows(cell).await?.map_err(io::Error::other);
         restore.add_cell(cell, state(cell).await?, rows).await?;

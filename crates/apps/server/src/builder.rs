@@ -598,7 +598,7 @@ fn client_routes(
 ) -> Routes {
     let console = features.console.clone();
     let origins: api::OriginPolicy =
-        Arc::new(move |origin, host| console.allows_origin(origin, host));
+        Arc::new(move |origin, host| console.check_origin(origin, host));
     let access = access_control(config, env, features);
     let rpcs = api::routes(edge, methods, health, origins.clone(), access);
     let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
@@ -785,9 +785,7 @@ fn spawn_timekeeping(env: &Env, running: &RunningNode, node: &NodeStatus, dir: P
     let saving = clock.report_and_save(env.clone(), dir, node.problems.clone());
     let saving = stop().run_until_cancelled_owned(saving);
     env.edge.spawn("clock", saving).detach();
-    let watching = node.stalls.clone().watch(env.timer_clock.clone());
-    let watching = stop().run_until_cancelled_owned(watching);
-    env.raft.spawn("stall monitor", watching).detach();
+    node.stalls.spawn_monitors(env, running.stop.token());
     let following = follow_profile(node.control.clone(), running.host.clone());
     let following = stop().run_until_cancelled_owned(following);
     env.edge.spawn("timing profile", following).detach();

@@ -128,6 +128,7 @@ fn access(rpc: &RpcInfo) -> String {
     let mut callers: Vec<_> = rpc.roles.iter().map(role).collect();
     callers.extend(rpc.public.then(|| "no credential needed".to_owned()));
     callers.extend((!rpc.scope.is_empty()).then(|| format!("API key with `{}`", rpc.scope)));
+    callers.extend(rpc.other_scopes.iter().map(|scope| format!("API key with `{scope}`")));
     format!("\nAccess: {}.\n", callers.join(", "))
 }
 

@@ -207,6 +207,11 @@ fn non_loopback_api_listener_requires_tls_or_a_proxy() {
 }
 
 #[test]
+fn admin_port_listens_on_loopback_by_default() {
+    assert_eq!(Config::default().listen.admin, "127.0.0.1:7402");
+}
+
+#[test]
 fn every_problem_is_reported_with_its_key() {
     let mut config = Config::default();
     config.cluster.profile = "moon".to_owned();

@@ -5,7 +5,7 @@
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use frostem::{Algorithm, Stemmer};
-use text::{fold, simplified, unaccented};
+use text::{fold, is_east_asian, simplified, unaccented};
 
 /// Longer words are truncated, because they are identifiers or noise.
 const WORD_CHARS_MAX: usize = 40;
@@ -28,11 +28,6 @@ impl Word {
     }
 }
 
-/// Returns true for Chinese characters, kana and Hangul.
-pub(crate) fn is_unspaced(character: char) -> bool {
-    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
-}
-
 /// Splits `text` into words, in their order. Case, character width and the difference between
 /// Simplified and Traditional Chinese are removed.
 pub fn words(text: &str) -> Vec<Word> {
@@ -45,7 +40,7 @@ pub fn words(text: &str) -> Vec<Word> {
     let unstemmed = |term| Word { term, alternative: None };
     let (mut words, mut word, mut previous) = (Vec::new(), String::new(), None);
     for character in folded.chars().chain([' ']) {
-        if character.is_alphanumeric() && !is_unspaced(character) {
+        if character.is_alphanumeric() && !is_east_asian(character) {
             if word.chars().count() < WORD_CHARS_MAX {
                 word.push(character);
             }
@@ -62,7 +57,7 @@ pub fn words(text: &str) -> Vec<Word> {
             word.clear();
         }
         let current = Some(character)
-            .filter(|character| is_unspaced(*character) && character.is_alphanumeric());
+            .filter(|character| is_east_asian(*character) && character.is_alphanumeric());
         if let Some((first, second)) = previous.zip(current) {
             words.push(unstemmed(String::from_iter([first, second])));
         }

@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use text::{fold, is_ignorable};
+use text::{fold, is_east_asian, is_ignorable};
 
-use crate::analysis::{Word, is_unspaced, query_words, words};
+use crate::analysis::{Word, query_words, words};
 
 /// How much of an excerpt precedes its first match. The match then fits on a phone's first line.
 const LEAD_BYTES: usize = 30;
@@ -32,7 +32,7 @@ fn tokens(text: &str) -> Vec<(Range<usize>, bool)> {
     for (start, character) in text.char_indices() {
         let end = start + character.len_utf8();
         let is_letter = character.is_alphanumeric();
-        let stands_alone = is_letter && fold([character].into_iter()).any(is_unspaced);
+        let stands_alone = is_letter && fold([character].into_iter()).any(is_east_asian);
         let adjacent = tokens.last_mut().filter(|(last, _)| last.end == start);
         match adjacent {
             Some((last, _)) if is_modifier(character) => last.end = end,
@@ -52,7 +52,7 @@ impl Highlighter {
         // A Chinese character that is part of a longer word means something else by itself.
         wanted.retain(|word| {
             let is_in_pair = |pair: &String| *pair != word.term && pair.contains(&word.term);
-            !(word.term.chars().all(is_unspaced) && terms.iter().any(is_in_pair))
+            !(word.term.chars().all(is_east_asian) && terms.iter().any(is_in_pair))
         });
         Self { wanted }
     }

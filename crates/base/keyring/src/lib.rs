@@ -21,6 +21,8 @@ use ring::hmac;
 
 /// The length of every key in bytes.
 pub const KEY_BYTES: usize = 32;
+/// The kind of the control group's records that name the cluster keys that a rotation has replaced.
+pub const SUPERSEDED_KEY_KIND: &str = "superseded_key";
 /// The length of an encoded key ID in bytes.
 const ID_BYTES: usize = 4;
 /// The purpose of the key that encrypts secrets.

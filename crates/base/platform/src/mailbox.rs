@@ -281,11 +281,6 @@ impl<T> Sender<T> {
             on_close.await;
         }
     }
-
-    /// Returns the mailbox's name.
-    pub fn name(&self) -> &'static str {
-        self.shared.name
-    }
 }
 
 /// The receiving half of a mailbox.
@@ -344,11 +339,6 @@ impl<T> Receiver<T> {
     /// Returns true if no messages are queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Returns the mailbox's name.
-    pub fn name(&self) -> &'static str {
-        self.shared.name
     }
 }
 

@@ -29,10 +29,10 @@ pub use output::NonBlockingOutput;
 pub use ring::LogRing;
 
 /// The filter for the in-memory buffer of recent lines, independent of the configured level.
-/// Libraries are limited to errors, because openraft alone would evict everything else within
-/// minutes. So would the lines for each message and each refused call.
-const RECENT_LOG_FILTER: &str = "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,\
-    sled=error,messages=warn,calls=warn";
+/// Libraries are limited to errors, because they would evict everything else within minutes. So
+/// would the lines for each message and each refused call. [`level::parse_filter`] limits openraft.
+const RECENT_LOG_FILTER: &str =
+    "info,h2=error,hyper=error,tonic=error,tower=error,sled=error,messages=warn,calls=warn";
 
 /// The error returned when a log filter is invalid or cannot be applied.
 #[derive(Debug, thiserror::Error)]
@@ -256,6 +256,18 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");
         assert!(lines[0].contains("ours is kept") && lines[1].contains("it broke"));
+    }
+
+    #[test]
+    fn replica_that_stops_logs_no_error_unless_it_has_failed() {
+        let lines = capture_lines("info", LogContext::default(), || {
+            tracing::error!(target: "openraft::raft::stream_append", "raft stopped");
+            tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
+            tracing::error!(target: "openraft::core::heartbeat::worker", "failed to send");
+            tracing::error!(target: "openraft::core::raft_core", "the disk has failed");
+        });
+        let targets: Vec<_> = lines.iter().map(|line| &line["target"]).collect();
+        assert_eq!(targets, ["openraft::core::raft_core"]);
     }
 
     #[test]

@@ -115,6 +115,12 @@ fn plain_punctuation(character: char) -> char {
     }
 }
 
+/// Returns true for Chinese characters, kana and Hangul. In these scripts, spaces do not mark where
+/// a word ends, and the family name comes first and is part of a greeting.
+pub fn is_east_asian(character: char) -> bool {
+    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
+}
+
 /// Returns the simplified form of a traditional Chinese character, and any other character as it is.
 pub fn simplified(letter: char) -> char {
     if letter < '\u{3400}' {

@@ -71,14 +71,22 @@ impl Cell {
     }
 
     /// Makes every number that the cell issues continue above `era`. The caller must also continue
-    /// the log above it. `cells` are all cells of the new cluster.
+    /// the log above it. `cells` are all cells of the new cluster, and each has its writes until
+    /// `until_ms`.
     ///
     /// This is not a command. It is applied to a snapshot before the cell has any replica.
-    pub fn begin_era(&mut self, era: Era, cells: &[CellId], cluster_id: &str, wall_ms: u64) {
+    pub fn begin_era(
+        &mut self,
+        era: Era,
+        cells: &[CellId],
+        cluster_id: &str,
+        wall_ms: u64,
+        until_ms: u64,
+    ) {
         let own = self.state.meta.cell;
         let others = cells.iter().copied().filter(|cell| *cell != own);
         self.state.skip_offers_to(era, others);
-        self.state.records.begin_era(era, cluster_id, wall_ms);
+        self.state.records.begin_era(era, cluster_id, wall_ms, until_ms);
     }
 
     /// Returns the record store, to change where it keeps its content. Only an entry may change the

@@ -43,7 +43,7 @@ mod tests {
         let mut acd = TestAcd::new();
         let id = acd.open("ann");
         let era = Era::above(1_000_000);
-        acd.cell.begin_era(era, &[CellId(1), CellId(2)], "cluster", 0);
+        acd.cell.begin_era(era, &[CellId(1), CellId(2)], "cluster", 0, 0);
         acd.log_in("ana");
         assert_eq!(acd.offer_ref(id).offer.n, era.number() + 1);
         acd.accept(id);

@@ -6,8 +6,12 @@
 //!
 //! Invariant: on average, no counter advances more than once per microsecond.
 
+/// The kind of the event with which an era begins in each group.
+pub const RESTORED_EVENT: &str = "cluster.restored";
 /// The kind of the record whose revision is the store's era.
 pub(crate) const ERA_KIND: &str = "era";
+/// The ID of the only record of that kind.
+pub(crate) const ERA_ID: &str = "current";
 
 /// The number above which counters continue after a restore or a recovery. It is 0 in a cluster that
 /// has had neither, and stays below 2^53 until the year 2255, so that JavaScript can represent it.

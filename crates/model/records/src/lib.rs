@@ -42,7 +42,7 @@ mod table;
 mod table_test;
 mod txn;
 
-pub use era::Era;
+pub use era::{Era, RESTORED_EVENT};
 pub use feed::{Event, FeedEvent, MESSAGE_EVENTS_KIND, TOPIC_FACT};
 pub use layout::RESIDENT_KINDS;
 pub use prefetch::Prefetched;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
-use crate::era::{ERA_KIND, Era};
+use crate::era::{ERA_ID, ERA_KIND, Era, RESTORED_EVENT};
 use crate::feed::{Event, Feed, FeedEvent, MESSAGE_EVENTS_KIND, TOPIC_FACT};
 use crate::layout::{self, Value};
 use crate::limits::CHANGES_MAX;
@@ -65,18 +65,28 @@ impl Records {
         self.era
     }
 
+    /// Returns the time until which the latest restore or recovery has kept the writes of every group,
+    /// in Unix milliseconds, or 0 if there was none.
+    pub fn restored_until_ms(&self) -> u64 {
+        let found = self.get(&Key::new(ERA_KIND, ERA_ID));
+        let bytes = found.and_then(|record| <[u8; 8]>::try_from(&record.value[..]).ok());
+        bytes.map_or(0, u64::from_be_bytes)
+    }
+
     /// Makes revisions and the feed continue above `era`, and appends the event `cluster.restored`.
+    /// `until_ms` becomes [`Self::restored_until_ms`].
     ///
     /// This is not a transaction. It is applied to a snapshot before the group has any replica.
-    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
-        let key = Key::new(ERA_KIND, "current");
+    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64, until_ms: u64) {
+        let key = Key::new(ERA_KIND, ERA_ID);
         let old = self.get(&key);
-        let new = Record { revision: era.number(), ..Record::new(key, Vec::new()) };
+        let value = until_ms.to_be_bytes().to_vec();
+        let new = Record { revision: era.number(), ..Record::new(key, value) };
         self.replace(old.as_deref(), Some(Arc::new(new)));
         self.revision = self.revision.max(era.number());
         self.feed.last = self.feed.last.max(era.number());
         let restored = Event {
-            kind: "cluster.restored".to_owned(),
+            kind: RESTORED_EVENT.to_owned(),
             subject: cluster_id.to_owned(),
             principal: "system".to_owned(),
             data: Vec::new(),

@@ -190,7 +190,7 @@ fn revisions_and_events_continue_above_the_era_and_survive_a_snapshot() {
     let mut store = Records::default();
     store.append_event(crate::Event::default(), 0);
     let era = crate::Era::above(5_000_000);
-    store.begin_era(era, "cluster", 0);
+    store.begin_era(era, "cluster", 0, 7);
     let sequences = Vec::from_iter(store.events_after(0).map(|event| event.sequence));
     assert_eq!(sequences, [1, era.number() + 1]);
     assert!(store.revision() > era.number());
@@ -198,4 +198,5 @@ fn revisions_and_events_continue_above_the_era_and_survive_a_snapshot() {
     let mut restored = Records::default();
     store.parts().for_each(|part| restored.restore(part).unwrap());
     assert_eq!((restored.era(), &restored), (era, &store));
+    assert_eq!(restored.restored_until_ms(), 7);
 }

@@ -402,16 +402,17 @@ impl ControlStateMachine {
         }
     }
 
-    /// Makes the IDs of nodes and cells, the versions and the records continue above `era`.
+    /// Makes the IDs of nodes and cells, the versions and the records continue above `era`. Every
+    /// group has its writes until `until_ms`.
     ///
     /// This is not a command. It is applied to a snapshot before the group has any replica.
-    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
+    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64, until_ms: u64) {
         let state = &mut self.state;
         state.era = era;
         state.next_node = NodeId(era.next(state.next_node.0));
         state.next_cell = CellId(era.next_u32(state.next_cell.0));
         state.layouts.last_version = state.layouts.last_version.max(era.number());
-        self.records.begin_era(era, cluster_id, wall_ms);
+        self.records.begin_era(era, cluster_id, wall_ms, until_ms);
     }
 
     /// Turns the state from a backup into that of a new cluster, whose only member is a new node at

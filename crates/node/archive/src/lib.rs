@@ -293,7 +293,7 @@ impl CellArchive {
     }
 
     /// Returns the node IDs of the cell's other voters and copies. They are sources of data, and no
-    /// basis for a majority.
+    /// basis for a majority. The connected ones come first, because asking another takes a timeout.
     pub fn peers(&self) -> Vec<u64> {
         let mut members = self.voters();
         for copy in desired_copies(&self.shared.node_archive.control.latest(), self.shared.cell) {
@@ -302,6 +302,7 @@ impl CellArchive {
             }
         }
         members.retain(|node| *node != self.shared.node_archive.node);
+        members.sort_by_key(|node| !self.shared.node_archive.forwarder.is_connected(*node));
         members
     }
 }

@@ -12,11 +12,14 @@ use platform::Env;
 use raft::Member;
 use records::Era;
 use storage::{GroupId, NodeIdentity, SnapshotError, SnapshotStore, Table, Wal};
-use time_units::DAY_MS;
+use time_units::{DAY_MS, HOUR_MS};
 use topology::ControlStateMachine;
 use types::ids::CellId;
 
 const DAY_US: u64 = DAY_MS * 1_000;
+/// How far one of a node's replicas is taken to lag behind another. A log that ends earlier is that of
+/// an idle group, which writes no entries.
+const LAG_MS_MAX: u64 = HOUR_MS;
 
 /// Returns a new era for a cluster whose data is from `data_wall_ms`.
 ///
@@ -33,10 +36,21 @@ pub(crate) fn choose(env: &Env, control: &ControlStateMachine, data_wall_ms: u64
     })
 }
 
+/// Returns the time until which a recovery keeps every group's writes, given the time of each log's
+/// last dated entry, or 0 for a log that has none.
+pub(crate) fn kept_until_ms(log_ends_ms: impl Iterator<Item = u64>) -> u64 {
+    let dated = Vec::from_iter(log_ends_ms.filter(|wall_ms| *wall_ms != 0));
+    let earliest_ms = dated.iter().copied().min().unwrap_or_default();
+    let latest_ms = dated.iter().copied().max().unwrap_or_default();
+    earliest_ms.max(latest_ms.saturating_sub(LAG_MS_MAX))
+}
+
 /// Writes the groups of a stopped single-node cluster.
 pub(crate) struct EraWriter {
     pub(crate) era: Era,
     pub(crate) wall_ms: u64,
+    /// Every group has the writes that were acknowledged until this time, in Unix milliseconds.
+    pub(crate) until_ms: u64,
     pub(crate) identity: NodeIdentity,
     /// The cells of the new cluster.
     pub(crate) cells: Vec<CellId>,
@@ -62,7 +76,7 @@ impl EraWriter {
     /// Begins the era in a cell, and writes it. `table` has the records that are not in memory.
     pub(crate) async fn write_cell(&self, mut cell: Cell, table: Option<Table>) -> io::Result<()> {
         let cluster_id = &self.identity.cluster_id;
-        cell.begin_era(self.era, &self.cells, cluster_id, self.wall_ms);
+        cell.begin_era(self.era, &self.cells, cluster_id, self.wall_ms, self.until_ms);
         let group = cell.state().meta().cell.0;
         self.write(group, CellChunks::new(cell.freeze()), table).await
     }
@@ -92,6 +106,13 @@ impl EraWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_group_does_not_make_a_recovery_repeat_old_work() {
+        let end_ms = 100 * DAY_MS;
+        assert_eq!(kept_until_ms([0, end_ms, end_ms - 5].into_iter()), end_ms - 5);
+        assert_eq!(kept_until_ms([DAY_MS, end_ms].into_iter()), end_ms - LAG_MS_MAX);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn clock_that_is_behind_the_data_still_gives_distinct_eras_beyond_it() {

@@ -17,7 +17,7 @@ use cells::group_markers::remove_marker;
 use cells::members::member;
 use config::Config;
 use control_state::{CONTROL_GROUP, CONTROL_NAME};
-use keyring::{Key, KeyId, Keyring};
+use keyring::{Key, KeyId, Keyring, SUPERSEDED_KEY_KIND};
 use platform::Env;
 use raft::{Member, force_new_cluster};
 use storage::{DataDir, DataDirError, GroupId, SnapshotStore, Wal, WalOpenError};
@@ -32,8 +32,6 @@ use crate::{certificates, cluster_key, wal_options};
 
 /// The file that marks a data directory from which a cluster was recovered.
 pub(crate) const RECOVERED_FILE: &str = "recovered";
-/// The kind of the control group's records that name the cluster keys that a rotation has replaced.
-const SUPERSEDED_KEY_KIND: &str = "superseded_key";
 
 /// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,15 +195,17 @@ async fn begin_era(
     let cells = Vec::from_iter(verified.surviving_cells());
     let times = report.groups.iter().map(|group| group.last_wall_ms);
     let data_wall_ms = times.max().unwrap_or_default();
+    let until_ms = era::kept_until_ms(verified.surviving_groups().map(|group| group.last_wall_ms));
     let identity = data.identity().cloned().ok_or(RecoverError::NoCluster)?;
     let mut control = report.control.ok_or(RecoverError::NoCluster)?;
     let era = era::choose(env, &control, data_wall_ms);
     let wall_ms = env.clock.now_ms();
-    control.begin_era(era, &identity.cluster_id, wall_ms);
+    control.begin_era(era, &identity.cluster_id, wall_ms, until_ms);
     let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
     let writer = EraWriter {
         era,
         wall_ms,
+        until_ms,
         identity,
         cells,
         snapshots: snapshots.map_err(std::io::Error::other)?,

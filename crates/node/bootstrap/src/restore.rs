@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -115,7 +116,7 @@ impl RestorePlan {
     }
 
     /// Writes the keys and the control group. `keyring` is the backup's cluster key,
-    /// `backup_wall_ms` is when it was made, and `txns` are applied to the control group's records.
+    /// `backup_ms` is when it began and ended, and `txns` are applied to the control group's records.
     ///
     /// # Errors
     /// Fails if the directory is in use, holds a node's data or cannot be written.
@@ -124,7 +125,7 @@ impl RestorePlan {
         config: &Config,
         env: &Env,
         keyring: &Keyring,
-        backup_wall_ms: u64,
+        backup_ms: Range<u64>,
         txns: Vec<records::Txn>,
     ) -> io::Result<Restore> {
         let dir = Path::new(&config.node.data_dir);
@@ -132,14 +133,14 @@ impl RestorePlan {
         check_empty(config, env).await?;
         keyring.rotate_for_restore(&env.random);
         cluster_key::save(env, dir, keyring).await?;
-        node_admin::clock::save_stop_time(env, dir, backup_wall_ms).await?;
+        node_admin::clock::save_stop_time(env, dir, backup_ms.end).await?;
         let public_key = certificates::ensure_node_key(env, dir).await?.public();
         let (cluster_id, node) = (env.random.uuid(), self.node(config, public_key)?);
         let cluster = ClusterId::new(&cluster_id).map_err(io::Error::other)?;
-        let era = era::choose(env, &self.control, backup_wall_ms);
+        let era = era::choose(env, &self.control, backup_ms.end);
         let wall_ms = env.clock.now_ms();
         let cells = Vec::from_iter(self.cells.iter().copied());
-        self.control.begin_era(era, &cluster_id, wall_ms);
+        self.control.begin_era(era, &cluster_id, wall_ms, backup_ms.start);
         let node_id = self.control.restore_to(cluster, node, self.cells).0;
         let state = self.control.state().clone();
         for txn in txns {
@@ -158,6 +159,7 @@ impl RestorePlan {
         let writer = EraWriter {
             era,
             wall_ms,
+            until_ms: backup_ms.start,
             cells,
             snapshots: snapshots.map_err(io::Error::other)?,
             wal: wal.map_err(io::Error::other)?.0,

@@ -150,6 +150,9 @@ async fn office_of_200_is_served_but_left_messages_are_limited() {
     assert_eq!(flood(&node, "192.0.2.1", 60, true).await, 50);
     let refused = visitor(&node, "192.0.2.1", 99).open(true).await.unwrap_err();
     assert_eq!(refused.metadata["budget"], "open conversations");
+    let mut verified = visitor(&node, "192.0.2.1", 98);
+    verified.principal.verified = true;
+    verified.open(true).await.unwrap();
     assert!(visitor(&node, "192.0.2.1", 100).open(true).await.unwrap().existing);
     assert_eq!(flood(&node, "192.0.2.2", 1, true).await, 1);
 }

@@ -6,6 +6,7 @@ use ports::{AuditEvent, AuditLog};
 use proto_api::rpc::Rpc;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
+use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::*;
 use proto_internal::raft::v1::AgentActionRequest;
 use requests::visibility::UNPROVEN_PREFIX;
@@ -165,6 +166,35 @@ async fn limited_supervisor_changes_only_their_sites_and_queues() {
     assert_eq!(refusal(&node, &outsider, pause.clone()).await, DENIED);
     assert_eq!(refusal(&node, &owner, end).await, None);
     assert_eq!(refusal(&node, &owner, pause).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn limited_supervisor_moves_no_work_beyond_their_limits() {
+    let node = TestCell::start().await;
+    let (_ana, id) = assigned_to_ana(&node).await;
+    let caller = supervisor(&["fra"], &["help"]);
+    for target in [
+        Target::ToQueue("sales".into()),
+        Target::ToSite("sha".into()),
+        Target::ToAgent("stranger".into()),
+    ] {
+        let transfer = SupervisorServiceTransferConversationRequest {
+            conversation_id: id.clone(),
+            request_id: "s1".into(),
+            supervisor: "mia".into(),
+            target: Some(target),
+            ..Default::default()
+        };
+        assert_eq!(refusal(&node, &caller, transfer).await, DENIED);
+    }
+    let assign = AssignConversationRequest {
+        conversation_id: id,
+        request_id: "s2".into(),
+        supervisor: "mia".into(),
+        agent: "stranger".into(),
+        ..Default::default()
+    };
+    assert_eq!(refusal(&node, &caller, assign).await, DENIED);
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@
 //!
 //! - A replica serves a session only if it has reached the session's position, and if both it and the
 //!   replica of the control group are fresh. The latter bounds the delay of a revocation.
-//! - Nothing is written in a scope that reads replicas without a barrier.
+//! - Nothing is written in a scope with [`ReadMode::Replica`].
 //! - What a leader decides without a barrier commits only in the term in which it read.
 
 use std::collections::BTreeMap;

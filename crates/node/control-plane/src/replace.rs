@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use proto_api::v1::{Refusal, ReplaceSiteRequest, ReplaceSiteResponse};
+use proto_api::v1::{ErrorReason, Refusal, ReplaceSiteRequest, ReplaceSiteResponse};
+use requests::errors::{RefusalExt as _, refusal};
 use topology::command::ReplaceSite;
 use topology::{ControlCommand, ControlState};
 use types::ids::{NodeId, RequestId, SiteId, StaffId};
@@ -31,6 +32,8 @@ impl ControlHandler {
         let mut nodes: BTreeSet<NodeId> = site_nodes(&before, &lost).map(|(id, _)| id).collect();
         if successor == lost {
             let reachable = self.cells.reachable_nodes().await;
+            let active = site_nodes(&before, &lost).filter(|(_, is_leaving)| !is_leaving);
+            check_successor_answers(&lost, &active.map(|(id, _)| id).collect(), &reachable)?;
             nodes.retain(|node| !reachable.contains(node));
         }
         self.submit(ControlCommand::ReplaceSite(ReplaceSite {
@@ -59,6 +62,22 @@ impl ControlHandler {
     }
 }
 
+/// Asks the caller to retry if the site has a node that could take over, but none answers. A node
+/// that has just joined is unreachable for a few seconds, and would be mistaken for a lost one.
+fn check_successor_answers(
+    site: &SiteId,
+    active: &BTreeSet<NodeId>,
+    reachable: &BTreeSet<NodeId>,
+) -> Result<(), Refusal> {
+    if active.len() < 2 || !active.is_disjoint(reachable) {
+        return Ok(());
+    }
+    let message = format!(
+        "no node of site {site} is reachable; join a new node there, or wait until it has started"
+    );
+    Err(refusal(ErrorReason::NodeUnreachable, message).with("site", site).retry(1_000))
+}
+
 /// Returns the nodes of a site, each with a flag that is true if it is being decommissioned.
 fn site_nodes<'p>(
     state: &'p ControlState,
@@ -67,4 +86,24 @@ fn site_nodes<'p>(
     let nodes = state.member_nodes();
     let nodes = nodes.filter(move |(_, node)| node.site == *site);
     nodes.map(|(id, node)| (id, !node.is_active()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacement_is_retried_until_new_node_answers() {
+        let site = SiteId::new("fra").unwrap();
+        let check = |active: &[u64], reachable: &[u64]| {
+            let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
+            check_successor_answers(&site, &nodes(active), &nodes(reachable))
+        };
+        let starting = check(&[1, 4], &[2, 3]).unwrap_err();
+        assert_eq!(starting.reason(), ErrorReason::NodeUnreachable);
+        assert!(starting.retry_after_ms > 0);
+        assert!(check(&[1, 4], &[2, 3, 4]).is_ok());
+        // No node has joined, so the control group refuses the request for good.
+        assert!(check(&[1], &[2, 3]).is_ok());
+    }
 }

@@ -42,8 +42,8 @@ const _: () = {
 /// Interval between the empty frames of [`send_heartbeats`].
 const HEARTBEAT_INTERVAL: Duration =
     Duration::from_millis(ports::KEEPALIVE_INTERVAL.as_millis() as u64 / 2);
-/// Timeout for dialing, and separately for the handshake. Each takes one round trip of up to 250
-/// ms, or another after packet loss.
+/// Timeout for each of dialing, the TLS handshake and the exchange of hellos. Each takes one round
+/// trip of up to 250 ms, or another after packet loss.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Initial reconnect backoff, measured from the start of the failed attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -170,16 +170,17 @@ impl LinkTask {
         let dialing =
             ConnPurpose::Forwarding.dial_with_retry(&*self.env.network, &address, DIAL_TIMEOUT);
         let conn = dialing.await.map_err(|error| error.to_string())?;
-        // Use a fresh timeout, so that the handshake has its full time even if the network
-        // recovered late in the dial.
+        // Each step has a fresh timeout. A busy peer delays every one of them, and starting over
+        // would only add to its work.
+        let securing = platform::secure_dialed(&*self.env.network, conn, Some(self.peer));
+        let secured = timeout(DIAL_TIMEOUT, securing).await;
+        let secured = secured.map_err(|_| "the TLS handshake timed out")?;
+        let conn = secured.map_err(|error| error.to_string())?;
         let handshake_result = timeout(DIAL_TIMEOUT, self.handshake(conn)).await;
         handshake_result.unwrap_or_else(|_| Err("the handshake timed out".to_owned()))
     }
 
     async fn handshake(&self, conn: BoxConn) -> Result<EstablishedConn, String> {
-        let conn = platform::secure_dialed(&*self.env.network, conn, Some(self.peer))
-            .await
-            .map_err(|error| error.to_string())?;
         let conn = listener::fail_on_silence(conn);
         let settings = endpoint().keep_alive_timeout(listener::PEER_PING_TIMEOUT);
         let channel =
@@ -315,10 +316,66 @@ pub async fn connect(
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::net::SocketAddr;
+
     use platform::memory::MemoryNetwork;
+    use platform::{Listener, PeerIdentity, PeerSecurity};
+    use tokio::time::sleep;
 
     use super::*;
     use crate::forwarder_test::ForwardFixture;
+
+    /// How long a busy peer takes for the TLS handshake, and again for its hello.
+    const BUSY_DELAY: Duration = Duration::from_millis(1_300);
+
+    /// A network on which every peer is busy.
+    #[derive(Clone)]
+    struct BusyPeers(Env);
+
+    #[async_trait::async_trait]
+    impl Network for BusyPeers {
+        async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+            self.0.network.listen(addr).await
+        }
+
+        async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
+            let mut peer = self.0.network.dial(addr).await?;
+            let (near, mut far) = tokio::io::duplex(64 * 1024);
+            let carrying = async move {
+                sleep(2 * BUSY_DELAY).await;
+                tokio::io::copy_bidirectional(&mut far, &mut peer).await
+            };
+            self.0.edge.spawn("busy peer", carrying).detach();
+            Ok(Box::new(near))
+        }
+
+        fn peer_security(&self) -> Option<Arc<dyn PeerSecurity>> {
+            Some(Arc::new(self.clone()))
+        }
+    }
+
+    #[async_trait::async_trait]
+    impl PeerSecurity for BusyPeers {
+        async fn connect(&self, conn: BoxConn, _: Option<u64>) -> io::Result<BoxConn> {
+            sleep(BUSY_DELAY).await;
+            Ok(conn)
+        }
+
+        async fn accept(&self, _: BoxConn) -> io::Result<(BoxConn, PeerIdentity)> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn link_connects_to_a_peer_that_is_slow_at_every_step() {
+        let mut fixture = ForwardFixture::new();
+        fixture.node(2, "c", None).await;
+        fixture.env.network = Arc::new(BusyPeers(fixture.env.clone()));
+        let forwarder = fixture.node(1, "c", None).await;
+        forwarder.set_peers(&[2]);
+        assert!(forwarder.node_status(2, 3 * BUSY_DELAY).await.is_some());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn link_reconnects_soon_after_a_partition_heals() {

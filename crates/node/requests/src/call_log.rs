@@ -192,8 +192,11 @@ impl Drop for Call {
             };
         }
         let has_failed = code.is_some_and(is_server_error) || http_status >= Some(500);
-        let is_refused = code.is_some_and(|code| !matches!(code, Code::Ok | Code::Cancelled))
-            || http_status >= Some(400);
+        let is_refused = match code {
+            Some(Code::Cancelled) => false,
+            Some(Code::Ok) | None => http_status >= Some(400),
+            Some(_) => true,
+        };
         // A warning would repeat what is known: `internal` logs an error, and the status an outage.
         if has_failed && self.log.failures.take() {
             log!(info, "call failed");

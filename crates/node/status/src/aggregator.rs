@@ -214,12 +214,12 @@ impl StatusAggregator {
         let node_status = self.node_status.forwarder.node_status(peer, STATUS_TIMEOUT).await?;
         let round_trip = start.elapsed();
         let then = node_status.wall_ms.saturating_add(millis(round_trip / 2));
-        let clock_offset_ms = difference(then, self.node_status.clock.machine_ms());
+        let estimate_ms = difference(then, self.node_status.clock.machine_ms());
         Some(PeerReport {
             node_status,
             round_trip,
             clock: self.node_status.clock.read_peer(then),
-            clock_offset_ms,
+            clock_offset_ms: clock_offset(estimate_ms, round_trip),
         })
     }
 
@@ -297,6 +297,8 @@ impl StatusAggregator {
             let rtt_warning = rtts.problem(profile);
             if let Some(problem) = rtt_warning.as_ref().filter(|_| !had_rtt_warning) {
                 tracing::warn!(problem, "network latency exceeds the timing profile");
+            } else if had_rtt_warning && rtt_warning.is_none() {
+                tracing::info!("network latency is within the timing profile again");
             }
             had_rtt_warning = rtt_warning.is_some();
             let problems = skew.problem().into_iter().chain(rtt_warning);
@@ -325,6 +327,16 @@ fn local_clock_offset(offsets_ms: &[i64]) -> Option<i64> {
     let lower = *offsets_ms.get((offsets_ms.len() - 1) / 2)?;
     let nearer = if lower.abs() < upper.abs() { lower } else { upper };
     Some(nearer.saturating_neg())
+}
+
+/// Returns a peer's clock offset from an estimate, which can be wrong by half of its round trip.
+///
+/// A stall of this node lengthens the round trip beyond its timeout, and makes every peer seem behind.
+/// An estimate that is no larger than such an error is therefore no offset.
+fn clock_offset(estimate_ms: i64, round_trip: Duration) -> i64 {
+    let error_ms = millis(round_trip / 2);
+    let can_raise_alarm = error_ms >= CLOCK_OFFSET_MS_MAX.unsigned_abs();
+    if can_raise_alarm && estimate_ms.unsigned_abs() <= error_ms { 0 } else { estimate_ms }
 }
 
 /// The result of checking the local wall clock for skew.
@@ -460,6 +472,14 @@ mod tests {
         assert_eq!(local_clock_offset(&[-9_000, 3]), Some(-3));
         assert_eq!(local_clock_offset(&[-9_000, -8_000]), Some(8_000));
         assert_eq!(local_clock_offset(&[-5, 600, 640, 7_000]), Some(-600));
+    }
+
+    #[test]
+    fn stall_during_a_probe_is_no_clock_offset() {
+        let stalled = Duration::from_millis(1_300);
+        assert_eq!(clock_offset(-524, stalled), 0);
+        assert_eq!(clock_offset(-9_000, stalled), -9_000);
+        assert_eq!(clock_offset(-40, Duration::from_millis(220)), -40);
     }
 
     #[test]

@@ -76,14 +76,15 @@ const DELETION_HELD: MetricDesc = MetricDesc {
 const STALLS: MetricDesc = MetricDesc {
     name: "antiphon_stalls_total",
     kind: MetricKind::Counter,
-    help: "Times that the node's consensus threads ran at least 250 ms late.",
-    labels: &[],
+    help: "Times that the node's threads for consensus (`raft`) or for clients (`edge`) ran at least \
+           250 ms late.",
+    labels: &["executor"],
 };
 const STALL_SECONDS: MetricDesc = MetricDesc {
     name: "antiphon_stall_seconds_total",
     kind: MetricKind::Counter,
     help: "The total duration of those stalls. Each is measured as up to 0.2 s shorter than it was.",
-    labels: &[],
+    labels: &["executor"],
 };
 const CLOCK_OFFSET: MetricDesc = MetricDesc {
     name: "antiphon_clock_offset_seconds",
@@ -335,9 +336,7 @@ impl MetricsCollector {
         let dropped = self.log_output.as_ref().map(NonBlockingOutput::dropped_lines);
         page.single(&LOG_LINES_DROPPED, dropped.unwrap_or(0));
         page.single(&DELETION_HELD, u8::from(!status.env.clock.may_delete()));
-        let (stalls, stalled) = status.stalls.totals();
-        page.single(&STALLS, stalls);
-        page.single(&STALL_SECONDS, stalled.as_secs_f64());
+        self.write_stalls(&mut page);
         let mut offset = page.metric(&CLOCK_OFFSET);
         if let Some(ms) = status.observations.clock_ahead_ms() {
             offset.sample(&[], ms as f64 / 1_000.0);
@@ -364,6 +363,18 @@ impl MetricsCollector {
         contact_center::write(&mut page, &self.cell_metrics());
         process::write(&mut page, &*status.env.usage);
         page
+    }
+
+    fn write_stalls(&self, page: &mut MetricsPage) {
+        let stalls = self.status.stalls.totals();
+        let mut counts = page.metric(&STALLS);
+        for (&executor, totals) in &stalls {
+            counts.sample(&[executor], totals.count);
+        }
+        let mut durations = page.metric(&STALL_SECONDS);
+        for (&executor, totals) in &stalls {
+            durations.sample(&[executor], totals.duration.as_secs_f64());
+        }
     }
 
     fn write_storage(&self, page: &mut MetricsPage) {

@@ -43,6 +43,8 @@ pub struct RpcInfo {
     pub roles: &'static [Role],
     /// The scope that an API key needs. If empty, no API key may call the RPC.
     pub scope: &'static str,
+    /// The scopes that an API key may have instead.
+    pub other_scopes: &'static [&'static str],
     /// How calls are recorded in the audit log, or why they are not.
     pub audit: Audit,
     /// True for a read that never uses a replica.
@@ -76,7 +78,10 @@ impl RpcInfo {
     pub fn allows(&self, principal: &Principal) -> bool {
         match principal.role() {
             _ if self.public => true,
-            Role::Integration if !self.scope.is_empty() => principal.has_scope(self.scope),
+            Role::Integration if !self.scope.is_empty() => {
+                principal.has_scope(self.scope)
+                    || self.other_scopes.iter().any(|scope| principal.has_scope(scope))
+            }
             role => self.roles.contains(&role),
         }
     }

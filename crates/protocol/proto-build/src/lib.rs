@@ -247,10 +247,14 @@ fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
     let roles = roles.as_list()?.iter().map(|role| variant(pool, "Role", role));
     let roles = roles.collect::<Option<Vec<_>>>()?.join(", ");
     let scope = field(&option, "scope")?.as_str()?.to_owned();
+    let other_scopes = field(&option, "other_scopes")?;
+    let other_scopes = other_scopes.as_list()?.iter().map(Value::as_str);
+    let other_scopes = other_scopes.collect::<Option<Vec<_>>>()?;
     let linearizable = field(&option, "linearizable")?.as_bool()?;
     (public || !roles.is_empty()).then(|| {
         format!(
-            "public: {public}, roles: &[{roles}], scope: {scope:?}, linearizable: {linearizable}"
+            "public: {public}, roles: &[{roles}], scope: {scope:?}, \
+             other_scopes: &{other_scopes:?}, linearizable: {linearizable}"
         )
     })
 }

@@ -88,7 +88,7 @@ impl RouterDeps {
             let shared_work = view.with(|ours, _| ours.state().shared_work_with(cell));
             (cell, shared_work)
         });
-        let waits_for = |cell| view.with(|ours, _| ours.state().polls_agents_of(cell));
+        let waits_for = |cell| view.with(|ours, _| ours.state().waits_for_agents_of(cell));
         let shared = shared.filter(|(cell, common)| !common.is_empty() || waits_for(*cell));
         let shared: BTreeMap<CellId, SharedWork> = shared.collect();
         detector.cells.retain(|cell, _| shared.contains_key(cell));

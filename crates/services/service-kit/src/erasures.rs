@@ -56,7 +56,7 @@ pub struct RestoredErasures {
     /// The backup's ID and a number.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The erasures.
+    /// The erasures. If there are none, the record stands for those that the cells have only in part.
     #[prost(message, repeated, tag = "2")]
     pub tombstones: Vec<Tombstone>,
 }

@@ -3,6 +3,8 @@
 //! The console has the same rules in `lib/first-name.js`. Both are tested with the cases in
 //! `tests/data/first-names.json`.
 
+use text::is_east_asian;
+
 /// The words in front of a name.
 const TITLES: [&str; 14] = [
     "dr", "frau", "herr", "ing", "med", "miss", "mme", "mr", "mrs", "ms", "mx", "prof", "rev",
@@ -26,12 +28,6 @@ fn is_capitals(word: &str) -> bool {
 
 fn is_initial(word: &str) -> bool {
     word.split('.').all(|part| part.chars().count() <= 1)
-}
-
-/// Returns true for Chinese characters, kana and Hangul. In these scripts, spaces do not mark where
-/// a word ends, and the family name comes first and is part of a greeting.
-pub fn is_east_asian(character: char) -> bool {
-    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
 }
 
 /// Gives a word that is all in one case a capital at the start of each part.

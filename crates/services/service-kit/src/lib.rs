@@ -121,7 +121,7 @@ pub use directory::{
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
-pub use first_name::{first_name, is_east_asian};
+pub use first_name::first_name;
 pub use keyring::token;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
@@ -153,7 +153,7 @@ pub use ports::{ConversationPrivacy, Dispatcher, ProblemSource, Quota};
 pub use private_hosts::{address_refusal, authorize_private_host};
 pub use proto_api::rpc::Rememberable;
 pub use purge::{LocalCopies, Purges};
-pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan, TOPIC_FACT};
+pub use records::{Era, Event, FeedEvent, Order, RESTORED_EVENT, REVISION_INDEX, Scan, TOPIC_FACT};
 pub use redaction::Redaction;
 pub use redirect::{ProviderSignIn, Redirect};
 pub use registry::{Declare, Registry, Responses};

@@ -66,6 +66,33 @@ async fn merged_page_ends_where_a_cell_has_unread_records() {
 }
 
 #[tokio::test]
+async fn list_does_not_end_while_a_cell_is_missing() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let store = &context.store;
+    for (cell, name) in [(1, "a"), (2, "b")] {
+        let mut writes = Transaction::default();
+        writes.put(&item(name));
+        store.commit(cell, writes).await.unwrap();
+    }
+    let select = |item: Item| Some(item.name);
+    let scan = Scan { reverse: true, ..scan(2) };
+    let read = |cell, below: String| {
+        store.scan_run(cell, scan_below(&scan, "", &below), 1, Item::id, select)
+    };
+    memory.groups[2].set_quorum(false);
+    let first = merged_page(&[1, 2], "", 2, read).await.unwrap();
+    assert_eq!(first.rows, ["a"]);
+    assert_eq!(first.missing_cells, ["c2"]);
+    let refused = merged_page(&[1, 2], &first.next_page_token, 2, read).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::QuorumLost);
+
+    memory.groups[2].set_quorum(true);
+    let last = merged_page(&[1, 2], &first.next_page_token, 2, read).await.unwrap();
+    assert_eq!(last.rows, ["b"]);
+    assert_eq!(last.next_page_token, "");
+}
+
+#[tokio::test]
 async fn groups_are_listed_in_turn() {
     let store = store_with(["abcd", "e", "fg"]).await;
     let mut token = String::new();

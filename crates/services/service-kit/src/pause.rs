@@ -3,7 +3,10 @@
 
 use records::{Era, Key, Txn};
 
-use crate::{Entity as _, Store, Transaction};
+use crate::{Entity as _, MINUTE_MS, Snapshot, Store, Transaction};
+
+/// How long a change can take to reach the other cells, including the clocks' difference.
+const SPREAD_MS: u64 = 5 * MINUTE_MS;
 
 /// While this record exists in the control group, channels are not polled or probed, and
 /// [outbound timers](crate::Timer::is_outbound) do not fire.
@@ -27,6 +30,15 @@ impl OutboundPause {
 }
 
 crate::entity!(|pause| OutboundPause { kind: "outbound_pause", id: Self::ID.to_owned() });
+
+impl Snapshot {
+    /// Returns the time since which the cells can disagree after the latest restore or recovery, in
+    /// Unix milliseconds. Each has a different part of the later changes, so one can have a job marked
+    /// as done although another lacks its result. The job's service must then repeat it.
+    pub fn cells_differ_since_ms(&self) -> u64 {
+        self.0.restored_until_ms().saturating_sub(SPREAD_MS)
+    }
+}
 
 impl Store {
     /// Returns the cluster's era. Every counter whose values clients see must advance with it.

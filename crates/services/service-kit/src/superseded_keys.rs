@@ -18,7 +18,7 @@ pub struct SupersededKey {
 }
 
 crate::entity!(|superseded| SupersededKey {
-    kind: "superseded_key",
+    kind: keyring::SUPERSEDED_KEY_KIND,
     reserved: true,
     id: superseded.key_id.to_string(),
 });

@@ -214,6 +214,12 @@ async fn unresponsive_peer_does_not_delay_read_from_another_peer() {
         begun.elapsed() < Duration::from_millis(200),
         "the read waited for the unresponsive peer"
     );
+    let until_asked_last = async {
+        while ours.peers().last() != Some(&first) {
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    timeout(WAIT, until_asked_last).await.expect("a repair asks the connected peer first");
     dev.shutdown().await;
 }
 

@@ -1,5 +1,6 @@
 //! Tests of what guards the API port: access rules, revocation of streams, and TLS.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,13 @@ const ADMITTED: [(&str, &str); 8] = [
     ("ClusterService/ApplyRoutingConfig", "admin"),
     ("ApiKeyService/CreateApiKey", "admin"),
 ];
+
+/// The RPCs that need no credential. `docs/security.md` describes them.
+const PUBLIC: &str = "SignIn StartEnrollment StartSso FinishSso CreateFirstAdmin CreateVisitorToken
+    RequestPasswordLink GetPasswordLink UsePasswordLink RedeemResumeLink ConfirmEmail
+    GetLinkedSurvey AnswerLinkedSurvey
+    GetConsoleInfo GetWidget SearchHelp GetHelpArticle GetStatusPage WatchNotices
+    SendSimulatedMessage ListSimulatedMessages SetSimulatedOutage";
 
 fn all_rpcs() -> impl Iterator<Item = &'static RpcInfo> {
     SCHEMAS.iter().flat_map(|schema| schema.rpcs)
@@ -150,6 +158,25 @@ async fn every_rpc_admits_exactly_the_callers_in_its_access_rule() {
         let calls = admitted.iter().filter(|(path, _)| path.ends_with(method));
         let names: Vec<&str> = calls.map(|(_, name)| *name).collect();
         assert_eq!(names.join(" "), expected, "{method}");
+    }
+}
+
+#[test]
+fn only_the_listed_rpcs_need_no_credential() {
+    let public = all_rpcs().filter(|rpc| rpc.public);
+    let names = BTreeSet::from_iter(public.filter_map(|rpc| rpc.path.rsplit('/').next()));
+    assert_eq!(names, BTreeSet::from_iter(PUBLIC.split_whitespace()));
+}
+
+#[test]
+fn only_an_admin_manages_keys_secrets_imports_and_exports() {
+    for service in [".ApiKeyService/", ".SecretService/", ".MigrationService/"] {
+        let rpcs = Vec::from_iter(all_rpcs().filter(|rpc| rpc.path.contains(service)));
+        assert!(!rpcs.is_empty(), "{service}");
+        for rpc in rpcs {
+            assert!(!rpc.public && rpc.scope.is_empty(), "{}", rpc.path);
+            assert_eq!(rpc.roles, [Role::Admin], "{}", rpc.path);
+        }
     }
 }
 

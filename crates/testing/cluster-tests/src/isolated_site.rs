@@ -8,6 +8,7 @@ use client::api::{
     PauseQueueRequest, SendRequest,
 };
 use client::{Client, Conversation, ConversationEvent};
+use customers::v1::{EraseCustomerRequest, IdentityKey};
 use futures::future::join_all;
 use platform::{Env, memory};
 use proto_api::v1::{
@@ -21,7 +22,10 @@ use tonic_types::StatusExt as _;
 use types::ids::CellId;
 
 use crate::attached_files::{shown_files, transfer};
-use crate::conversations::{WAIT, client_of, open_conversation, texts, wait_ready};
+use crate::channel_failover::until;
+use crate::conversations::{
+    WAIT, client_of, env_with_running_clock, open_conversation, texts, wait_ready,
+};
 use crate::dev_cluster::{join_node_at, join_second_node, status_until, status_within};
 use crate::late_site::{self, cell_of, open, open_in_other_cell, start_for_fourth_site};
 use crate::recover::start_and_wait_ready;
@@ -300,6 +304,41 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
     let shown = others.supervisor().get_conversation(request).await;
     let shown = shown.unwrap().conversation.unwrap();
     assert_eq!(shown.attributes, [level]);
+    for node in [&fra, &iad, &sha] {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spooled_message_of_an_erased_customer_is_dropped() {
+    let (env, _clock) = env_with_running_clock(111);
+    let dev = formed(&env).await;
+    let client = client_of(&env, &dev.api_addresses()[..1]);
+    let id = open_conversation(&client).await;
+    let clock = dev.nodes()[0].service_context().env.clock.clone();
+    until("the node can date a message", async || clock.may_delete().then_some(())).await;
+    for at in [1, 2] {
+        dev.nodes()[at].kill().await;
+    }
+    drop(send_expecting_spool(&client, &id, "is anyone there?").await);
+    dev.nodes()[0].kill().await;
+
+    // Only a message that is certainly older than the erasure is dropped.
+    tokio::time::sleep(Duration::from_millis(2 * platform::CLOCK_SKEW_MS_MAX)).await;
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
+    let others = client_of(&env, &dev.api_addresses()[1..]);
+    let erase = EraseCustomerRequest {
+        identity: Some(IdentityKey { account: "web-us".to_owned(), address: "ann".to_owned() }),
+        reason: "requested".to_owned(),
+        ..Default::default()
+    };
+    others.call(erase).await.unwrap();
+
+    let [sha] = restart_nodes(&env, [0]).await;
+    let is_empty = async || (sha.inspector().spooled_messages() == 0).then_some(());
+    until("the spool is empty", is_empty).await;
+    let opened = others.customer().open(open_request("ann", 1)).await.unwrap();
+    assert_eq!(texts(&others, &opened.conversation_id).await, [MESSAGES[1]]);
     for node in [&fra, &iad, &sha] {
         node.kill().await;
     }

@@ -214,6 +214,7 @@ async fn node_without_quorum_is_not_ready_and_reports_isolation() {
         wait_for_readyz(&env, &address, 503).await;
         // Each group detects the loss of quorum at a slightly different time.
         tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(http_get(&env, &address, "/healthz").await.0, 200, "a restart would not help");
         let (_, page) = http_get(&env, &address, "/metrics").await;
         let samples = samples(&page);
         assert_eq!(samples["antiphon_node_ready"], 0.0);

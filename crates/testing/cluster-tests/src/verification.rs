@@ -113,6 +113,9 @@ async fn intact_directory_passes_and_is_not_modified() {
         assert!(main.last_wall_ms >= main.first_wall_ms);
         hashes.push((main.last, main.state_hash.clone()));
         assert_eq!(observed_messages(&disk, site).await, 22);
+        let mut survivor = config::Config::default();
+        survivor.node.data_dir = format!("/data/{site}");
+        server::plan_recovery(&survivor, &env, &[]).await.unwrap();
     }
     let same = |(last, hash): &(u64, String)| {
         hashes.iter().all(|(other, theirs)| last != other || hash == theirs)

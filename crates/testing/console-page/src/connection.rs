@@ -46,6 +46,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// How much earlier than the other sites that node is asked.
 const HEAD_START: Duration = Duration::from_millis(500);
+/// How long a page stays away from a slow node before it asks that node again.
+const AVOID_SLOW: Duration = Duration::from_secs(30);
 const PROBE_PATH: &str = "/antiphon.console.v1.ConsoleService/GetConsoleInfo";
 const JSON: &str = "application/json";
 
@@ -68,6 +70,8 @@ impl Timing {
 struct Origin {
     endpoint: Endpoint,
     channel: Mutex<Option<Channel>>,
+    /// Notified by each response and stream message, apart from those to probes.
+    answered: Notify,
 }
 
 /// The connection of one page.
@@ -98,7 +102,7 @@ impl Connection {
         for address in addresses {
             let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
             let endpoint = endpoint.connect_timeout(timing.attempt);
-            origins.push(Origin { endpoint, channel: Mutex::default() });
+            origins.push(Origin { endpoint, channel: Mutex::default(), answered: Notify::new() });
         }
         anyhow::ensure!(!origins.is_empty(), "a page needs an address");
         Ok(Self {
@@ -174,6 +178,7 @@ impl Connection {
                 loop {
                     let message = messages.next().await?;
                     wire::interruption(&message).map_or(Ok(()), Err)?;
+                    self.origins[origin].answered.notify_waiters();
                     on_message(&message);
                 }
             };
@@ -192,16 +197,53 @@ impl Connection {
     /// a silent node only when an attempt times out.
     pub async fn keep_probing(&self) -> Infallible {
         loop {
-            let is_suspected = timeout(PROBE_INTERVAL, self.suspected.notified()).await.is_ok();
-            if is_suspected || self.answered_at.lock().elapsed() > PROBE_INTERVAL {
-                let grace = if is_suspected { Duration::ZERO } else { SUSPECT_AFTER };
-                self.check(self.current(), grace + HEAD_START).await;
+            let slow = self.check_until_slow().await;
+            let checking = async {
+                loop {
+                    self.check_until_slow().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.return_when_recovered(slow) => {}
+                () = checking => {}
             }
         }
     }
 
-    /// Leaves an origin if another one answers first, although it is asked `head_start` later.
-    async fn check(&self, origin: usize, head_start: Duration) {
+    /// Runs the checks until the page has left an origin that was only slow, and returns that origin.
+    async fn check_until_slow(&self) -> usize {
+        loop {
+            let is_suspected = timeout(PROBE_INTERVAL, self.suspected.notified()).await.is_ok();
+            if is_suspected || self.answered_at.lock().elapsed() > PROBE_INTERVAL {
+                let grace = if is_suspected { Duration::ZERO } else { SUSPECT_AFTER };
+                let origin = self.current();
+                if self.check(origin, grace + HEAD_START).await {
+                    return origin;
+                }
+            }
+        }
+    }
+
+    /// Sends the requests to a slow origin again once it answers quickly, because it is probably the
+    /// nearest. Gives up if it does not answer at all.
+    async fn return_when_recovered(&self, origin: usize) {
+        loop {
+            sleep(AVOID_SLOW).await;
+            let asked_at = Instant::now();
+            if self.probe(origin).await.is_err() {
+                return;
+            }
+            if asked_at.elapsed() <= SUSPECT_AFTER {
+                self.current.store(origin, Ordering::Relaxed);
+                return;
+            }
+        }
+    }
+
+    /// Leaves an origin if another one answers first, although it is asked `head_start` later. Returns
+    /// true if the page has left it, and it was only slow.
+    async fn check(&self, origin: usize, head_start: Duration) -> bool {
         let own = self.probe(origin).boxed().shared();
         let ask = |other: usize| {
             if other == origin {
@@ -209,15 +251,17 @@ impl Connection {
             }
             sleep(head_start).then(move |()| self.probe(other)).boxed()
         };
-        let fastest = select_ok((0..self.origins.len()).map(ask)).await.map(|(first, _)| first);
-        let Ok(fastest) = fastest else { return };
-        if fastest != origin && self.current() == origin {
-            self.move_to(fastest);
-            // A node that was only slow gets the page back, because it is probably the nearest.
-            if own.await.is_ok() && self.current() == fastest {
-                self.move_to(origin);
-            }
+        let race = select_ok((0..self.origins.len()).map(ask));
+        let fastest = tokio::select! {
+            biased;
+            () = self.origins[origin].answered.notified() => origin,
+            won = race => won.map_or(origin, |(first, _)| first),
+        };
+        if fastest == origin || self.current() != origin {
+            return false;
         }
+        self.move_to(fastest);
+        own.await.is_ok()
     }
 
     /// Returns `origin` if its node answers, even with a refusal.
@@ -256,6 +300,7 @@ impl Connection {
             let exchange = self.watch(self.exchange(origin, verb.clone(), path, body.clone()));
             let failure = match self.while_serving(origin, exchange).await {
                 Ok(response) => {
+                    self.origins[origin].answered.notify_waiters();
                     if origin == self.current() {
                         self.move_to(origin);
                     }
@@ -368,7 +413,7 @@ impl Connection {
     }
 
     fn channel(&self, origin: usize) -> Channel {
-        let Origin { endpoint, channel } = &self.origins[origin];
+        let Origin { endpoint, channel, .. } = &self.origins[origin];
         let connect = || {
             let dial = self.dial.clone();
             endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
@@ -382,4 +427,78 @@ impl Connection {
 
 async fn read(body: Body) -> Result<Bytes, Failure> {
     Ok(body.collect().await.map_err(Failure::network)?.to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+    use std::io;
+    use std::sync::atomic::AtomicBool;
+
+    use futures::{StreamExt as _, stream};
+    use platform::Executor;
+    use tokio::runtime::Handle;
+    use tonic::transport::Server;
+
+    use super::*;
+
+    const NEAR: usize = 0;
+    const FAR: usize = 1;
+
+    /// Starts a node that takes 3 s for each request while `is_busy`, unless the path is `/quick`.
+    fn start_node(executor: &Executor, is_busy: Arc<AtomicBool>) -> client::BoxIo {
+        let service = tower::service_fn(move |request: http::Request<Body>| {
+            let is_slow = is_busy.load(Ordering::Relaxed) && request.uri().path() != "/quick";
+            async move {
+                sleep(Duration::from_millis(if is_slow { 3_000 } else { 100 })).await;
+                Ok::<_, Infallible>(http::Response::new(Body::empty()))
+            }
+        });
+        let (page, node) = tokio::io::duplex(64 * 1024);
+        let incoming = stream::iter([Ok::<_, io::Error>(node)]).chain(stream::pending());
+        executor.spawn("node", Server::builder().serve_with_incoming(service, incoming)).detach();
+        Box::new(page)
+    }
+
+    /// Connects a page to a near node, which can be busy, and to a far one.
+    fn connect(is_near_busy: Arc<AtomicBool>) -> Arc<Connection> {
+        let executor = Executor::new("test", Handle::current());
+        let nodes = executor.clone();
+        let dial = move |address: String| {
+            let is_busy = if address == "near:1" { is_near_busy.clone() } else { Arc::default() };
+            ready(Ok::<_, io::Error>(start_node(&nodes, is_busy)))
+        };
+        let addresses = ["near:1", "far:1"].map(str::to_owned);
+        let random = Random::from_seed(1);
+        let connection = Connection::new(Arc::new(dial), &addresses, Timing::CONSOLE, random);
+        let connection = Arc::new(connection.unwrap());
+        let probing = connection.clone();
+        executor.spawn("probes", async move { probing.keep_probing().await }).detach();
+        connection
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_stays_away_from_a_slow_node_until_that_has_recovered() {
+        let is_busy = Arc::new(AtomicBool::new(true));
+        let connection = connect(is_busy.clone());
+        connection.download("/file").await.unwrap();
+        for _ in 0..50 {
+            assert_eq!(connection.current(), FAR);
+            sleep(Duration::from_secs(1)).await;
+        }
+        is_busy.store(false, Ordering::Relaxed);
+        sleep(AVOID_SLOW).await;
+        assert_eq!(connection.current(), NEAR);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_stays_at_a_node_that_answers_its_other_requests() {
+        let connection = connect(Arc::new(AtomicBool::new(true)));
+        let quick = async {
+            sleep(SUSPECT_AFTER + HEAD_START / 2).await;
+            connection.download("/quick").await
+        };
+        tokio::try_join!(connection.download("/file"), quick).unwrap();
+        assert_eq!(connection.current(), NEAR);
+    }
 }

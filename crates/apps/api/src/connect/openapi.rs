@@ -106,6 +106,7 @@ fn operation(method: &MethodDescriptor, rpc: &RpcInfo, components: &mut Componen
         "security": if rpc.public { json!([]) } else { json!([{"bearer": []}]) },
         "x-roles": roles,
         "x-scope": rpc.scope,
+        "x-other-scopes": rpc.other_scopes,
         "x-stable": rpc.stable,
         "x-streaming": rpc.streaming,
         "requestBody": {"required": true, "content": request},

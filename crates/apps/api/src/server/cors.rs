@@ -33,10 +33,13 @@ const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7_200);
 /// The response body for a request from an origin that is not allowed.
 const FORBIDDEN_BODY: &str =
     "this origin is not allowed; add it to cors.allowed_origins in the node configuration\n";
+/// The response body for a request whose origin the node cannot check yet.
+const STARTING_BODY: &str = "this node is starting; try again, or use another node\n";
 
 /// Decides whether a browser may call the API. The arguments are the request's origin and the host
-/// that it was sent to, which is empty if the request names none.
-pub type OriginPolicy = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
+/// that it was sent to, which is empty if the request names none. Returns `None` if the node cannot
+/// tell yet, because it has not received the cluster's addresses.
+pub type OriginPolicy = Arc<dyn Fn(&str, &str) -> Option<bool> + Send + Sync>;
 
 /// A layer that applies CORS for allowed origins and rejects all other origins.
 #[derive(Clone)]
@@ -113,15 +116,45 @@ where
             let own = origin.split_once("://").filter(|_| is_same_origin).map(|(_, own)| own);
             (self.is_allowed)(origin, own.or(host).unwrap_or_default())
         };
-        if origin.to_str().is_ok_and(is_allowed) {
-            return Either::Right(Either::Left(self.with_cors.call(request)));
-        }
-        tracing::debug!(
-            ?origin,
-            "rejected a request from an origin that is not in cors.allowed_origins"
-        );
-        let mut refused = Response::new(B::from(FORBIDDEN_BODY));
-        *refused.status_mut() = StatusCode::FORBIDDEN;
+        let (status, body) = match origin.to_str().map_or(Some(false), is_allowed) {
+            Some(true) => return Either::Right(Either::Left(self.with_cors.call(request))),
+            Some(false) => {
+                tracing::debug!(
+                    ?origin,
+                    "rejected a request from an origin that is not in cors.allowed_origins"
+                );
+                (StatusCode::FORBIDDEN, FORBIDDEN_BODY)
+            }
+            None => (StatusCode::SERVICE_UNAVAILABLE, STARTING_BODY),
+        };
+        let mut refused = Response::new(B::from(body));
+        *refused.status_mut() = status;
         Either::Right(Either::Right(future::ready(Ok(refused))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use tower::{ServiceExt as _, service_fn};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn origin_that_cannot_be_checked_yet_is_unavailable() {
+        for (verdict, status) in [
+            (Some(true), StatusCode::OK),
+            (Some(false), StatusCode::FORBIDDEN),
+            (None, StatusCode::SERVICE_UNAVAILABLE),
+        ] {
+            let inner = service_fn(|_: Request<()>| {
+                future::ready(Ok::<_, Infallible>(Response::new(String::new())))
+            });
+            let policy: OriginPolicy = Arc::new(move |_, _| verdict);
+            let filter = OriginFilterLayer::new(policy).layer(inner);
+            let request = Request::post("/").header(ORIGIN, "https://a.example").body(()).unwrap();
+            assert_eq!(filter.oneshot(request).await.unwrap().status(), status);
+        }
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
     let (methods, health) = (edge.full_method_table(), Health::new().await);
     let allowed = origins.to_vec();
     let origins: OriginPolicy =
-        Arc::new(move |origin, _| allowed.iter().any(|listed| listed == origin));
+        Arc::new(move |origin, _| Some(allowed.iter().any(|listed| listed == origin)));
     let routes = routes(edge, &methods, &health, origins, access);
     let sign = MapRequestLayer::new(|mut request: Request<AxumBody>| {
         let token = HeaderValue::from_static("Bearer admin");

@@ -36,7 +36,7 @@ const SUSPECT_MS = 1_000;
 const HEAD_START_MS = 500;
 /** How long a stream may take to start. A node that finds no leader says so after 10 seconds. */
 const STREAM_START_MS = 12_000;
-/** How long the page avoids a node that did not answer, as long as there is another one. */
+/** How long the page avoids a node that was slow or did not answer, as long as there is another one. */
 const AVOID_MS = 30_000;
 /** The reason for ending a stream that reopens at the current node. */
 const MOVED = "moved";
@@ -105,6 +105,8 @@ export class Connection {
   #checks = new Map();
   /** When each node last failed to answer. @type {Map<string, number>} */
   #failedMs = new Map();
+  /** The first node that the page left for being slow, and when to ask it again. @type {{url: string, dueMs: number} | undefined} */
+  #slowNode;
 
   /** True while the page's data may be stale. */
   reconnecting = computed(() => this.#unreachable.value || this.#brokenStreams.value > 0);
@@ -162,6 +164,7 @@ export class Connection {
   /** Sends later requests to a site, if its address is known. @param {string} site */
   prefer(site) {
     const info = this.info.peek();
+    this.#slowNode = undefined;
     if (this.endpoint.peek()?.site !== site)
       this.url.value = info?.endpoints.find((endpoint) => endpoint.site === site)?.url ?? this.url.peek();
   }
@@ -341,9 +344,24 @@ export class Connection {
     if (wasCurrent) this.url.value = fastest;
     this.#failedMs.set(url, Date.now());
     for (const [request, node] of [...this.#requests, ...this.#streams]) if (node === url) request.abort();
-    // A node that was only slow gets the page back, because it is probably the nearest.
     const wasSlow = await own.catch(() => "");
-    if (wasSlow && wasCurrent && this.url.peek() === fastest) this.url.value = url;
+    if (wasSlow && wasCurrent) this.#slowNode ??= { url, dueMs: Date.now() + AVOID_MS };
+  }
+
+  /**
+   * Returns to a node that was only slow, because it is probably the nearest. Each move reopens the streams, which a busy
+   * node cannot afford, so it must first have had time to recover, and answer quickly.
+   */
+  async #returnIfRecovered() {
+    const node = this.#slowNode;
+    const askedMs = Date.now();
+    if (!node || askedMs < node.dueMs) return;
+    node.dueMs = askedMs + AVOID_MS;
+    const isAlive = await this.#ping(node.url).catch(() => "");
+    const isStillSlow = isAlive && Date.now() - askedMs > SUSPECT_MS;
+    if (isStillSlow || node !== this.#slowNode) return;
+    this.#slowNode = undefined;
+    if (isAlive) this.url.value = node.url;
   }
 
   /**
@@ -370,6 +388,7 @@ export class Connection {
     this.#failedMs.delete(url);
     this.lastContactMs = Date.now();
     this.#unreachable.value = false;
+    void this.#returnIfRecovered();
   }
 
   /** @param {string | undefined} avoidSite @param {number} attempt */

@@ -18,8 +18,11 @@ use tracing_subscriber::{EnvFilter, Registry, reload};
 use super::LogError;
 
 /// Suppresses openraft's warnings, because the `raft` crate reports the same conditions once and in
-/// Antiphon's terms.
-const QUIET_OPENRAFT: &str = "openraft=error";
+/// Antiphon's terms. Its handle and its heartbeat tasks are silenced, because they log an error for
+/// each call that is in flight when a replica stops. The handle also returns its errors, and the
+/// rest of `openraft::core` logs why a replica has failed.
+const QUIET_OPENRAFT: [&str; 3] =
+    ["openraft=error", "openraft::raft=off", "openraft::core::heartbeat=off"];
 /// Silences the MCP client, whose lines can quote a tool's arguments and results.
 const QUIET_MCP: &str = "rmcp=off";
 /// The network transport crates. Below `info` they log every frame, which buries the node's own
@@ -158,12 +161,12 @@ pub fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
     let directives = log_filter::directives(text).map_err(invalid)?;
     let filter =
         EnvFilter::try_new(directives.join(",")).map_err(|error| invalid(error.to_string()))?;
-    let quiet = QUIET_OPENRAFT.parse().ok().filter(|_| !text.contains("openraft"));
+    let quiet = QUIET_OPENRAFT.into_iter().filter(|_| !text.contains("openraft"));
     // Spans that add context to log lines are enabled at every level.
     let context_directive = format!("{LOG_CONTEXT_TARGET}=error").parse().ok();
     let quiet_mcp = QUIET_MCP.parse().ok().filter(|_| !text.contains("rmcp"));
     let added = quiet
-        .into_iter()
+        .filter_map(|directive| directive.parse::<Directive>().ok())
         .chain(quiet_mcp)
         .chain(context_directive)
         .chain(transport_directives(&directives));

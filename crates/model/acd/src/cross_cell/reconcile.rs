@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    InboundReservations, RemoteAgentCriteria, RemoteAgentSession, Reservation, ReservationOutcome,
+    InboundReservations, RemoteAgentCriteria, RemoteAgentRequest, RemoteAgentSession,
+    RemoteRequestStage, Reservation, ReservationOutcome,
 };
 use crate::command::{Command, LeaseState, ReleaseReservation, RemoteAgentPresence};
 use crate::conversation::{Conversation, Phase};
@@ -118,10 +119,26 @@ impl State {
         lost.chain(freed).collect()
     }
 
-    /// Returns true if this cell must poll the presence of any agent of `other`, for example for a
-    /// conversation on hold.
-    pub fn polls_agents_of(&self, other: CellId) -> bool {
+    /// Returns true if a conversation without a reservation depends on an agent of `other`: it is on
+    /// hold, or in their personal queue.
+    pub fn waits_for_agents_of(&self, other: CellId) -> bool {
         !self.polled_agents_of(other).is_empty()
+            || self.personal_requests_to(other).next().is_some()
+    }
+
+    /// Returns the requests of the conversations in the personal queues of the agents of `other`. It
+    /// omits those that wait for an assignee, because their tickets release them.
+    fn personal_requests_to(
+        &self,
+        other: CellId,
+    ) -> impl Iterator<Item = (OfferId, &RemoteAgentRequest)> {
+        self.cross_cell.all_remote_requests(self.meta.cell).filter(move |(offer, request)| {
+            let conversation = self.conversations.get(&request.conversation);
+            offer.agent_cell == other
+                && matches!(request.stage, RemoteRequestStage::Pending { .. })
+                && self.waits_in_personal_queue(request.conversation)
+                && conversation.is_some_and(|found| !found.waits_for_assignee())
+        })
     }
 
     /// Returns the agents of `other` whose presence this cell must poll.
@@ -131,8 +148,8 @@ impl State {
         peer.map(|(_, agent_session)| agent_session).unwrap_or_default()
     }
 
-    /// Returns the commands that mark the agents of an unreachable cell as lost, since that cell
-    /// cannot report it.
+    /// Returns the commands that mark the agents of an unreachable cell as lost and release their
+    /// personal queues, since that cell cannot report it.
     ///
     /// An agent's silence is measured from the last contact with their cell, or from their last
     /// accept, message or hold here if that is later. Each queue's normal timeout applies, and the
@@ -160,7 +177,14 @@ impl State {
             }
         });
         let lost = lost.filter(|away| self.remote_lease_report_has_effect(away));
-        lost.map(Command::RemoteAgentPresence).collect()
+        let overdue = self.personal_requests_to(unreachable).filter(|(_, request)| {
+            let silent_ms = self.meta.leader.elapsed_ms(refreshed_at.max(request.since), now);
+            let conversation = self.conversations.get(&request.conversation);
+            let rules = conversation.and_then(|found| self.rules(found));
+            rules.is_none_or(|rules| silent_ms >= rules.timers.agent_lost_ms)
+        });
+        let canceled = overdue.map(|(offer, _)| Command::CancelRemoteRequest(offer));
+        lost.map(Command::RemoteAgentPresence).chain(canceled).collect()
     }
 
     /// Returns the time of a remote agent's last action in this cell within the given session.

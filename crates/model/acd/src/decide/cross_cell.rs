@@ -285,8 +285,8 @@ fn handle_agent_unavailable(
     }
 }
 
-/// Abandons a remote agent request that timed out. Does nothing if the request has been answered in
-/// the meantime.
+/// Abandons a remote agent request that timed out, which also ends a wait in the agent's personal
+/// queue. Does nothing if the request has been answered in the meantime.
 pub(super) fn abandon_request(batch: &mut EventBatch<'_>, offer: OfferId) -> CommandResult {
     let remote_request = batch.state.cross_cell.remote_request(offer);
     if let Some(agent) = remote_request.and_then(|request| request.stage.unreserved_wrap_up()) {
@@ -299,7 +299,9 @@ pub(super) fn abandon_request(batch: &mut EventBatch<'_>, offer: OfferId) -> Com
         let conversation = remote_request
             .and_then(|remote_request| batch.state.conversations.get(&remote_request.conversation));
         if let (Some(conversation), Some(_)) = (conversation, only_agent) {
-            handle_agent_unavailable(batch, conversation, false);
+            // Only a queued conversation treats the agent as absent. One on hold would stay there.
+            let is_agent_absent = matches!(conversation.phase, Phase::Queued(_));
+            handle_agent_unavailable(batch, conversation, is_agent_absent);
         }
     }
     CommandResult::Nothing

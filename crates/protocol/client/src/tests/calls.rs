@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use proto_api::session::SESSION_HEADER;
 use tokio::time::{Instant, sleep};
 
 use super::fake::{FakeCluster, NodeMode, status, text_of};
@@ -32,6 +33,19 @@ async fn retry_keeps_request_id_and_changes_endpoint() {
     assert!(ids.iter().all(|id| *id == ids[0]));
     let nodes = fake.called_nodes();
     assert!(nodes.windows(2).all(|pair| pair[0] != pair[1]), "{nodes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn session_token_is_sent_back_only_with_local_reads() {
+    for (local_reads, expected) in [(false, ""), (true, "0;1=9")] {
+        let fake = FakeCluster::new(ALL);
+        let mut refused = status("NOT_LEADER", None, &[]);
+        refused.metadata_mut().insert(SESSION_HEADER, "0;1=9".parse().unwrap());
+        fake.shared.lock().unwrap().statuses.push_back(refused);
+        let client = fake.client_with(ALL, Options { local_reads, ..Options::default() });
+        client.customer().send(message("hi")).await.unwrap();
+        assert_eq!(fake.shared.lock().unwrap().session_tokens, ["", expected]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

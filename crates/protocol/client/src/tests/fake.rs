@@ -77,6 +77,8 @@ pub struct ClusterState {
     pub stored: BTreeMap<String, u64>,
     /// The node and request ID of every mutating request received.
     pub requests: Vec<(String, String)>,
+    /// The session token of every `Send` received, or an empty string.
+    pub session_tokens: Vec<String>,
     /// The node and cursor of every stream opened.
     pub opened_streams: Vec<(String, u64)>,
     /// Errors to return from the next unary calls instead of executing them.

@@ -40,6 +40,22 @@ async fn every_attempt_of_a_request_gets_a_working_key_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn key_is_stored_neither_as_text_nor_as_bytes() {
+    let node = Node::start(1, false).await;
+    let key = node.call(create("r1", "audit:read")).await.unwrap().key;
+    let text = key.strip_prefix("antk_").unwrap();
+    let bytes = crate::jwt::decode(text).unwrap();
+    let records = node.context.store.local_control().0;
+    assert_eq!(records.of_kind("api_key").count(), 1);
+    for record in records.of_kind("api_key") {
+        for form in [text.as_bytes(), bytes.as_slice()] {
+            let end = &form[form.len() - 16..];
+            assert!(!record.value.windows(end.len()).any(|window| window == end));
+        }
+    }
+}
+
+#[tokio::test]
 async fn key_expires_and_only_a_lagging_replica_of_its_cluster_asks_for_a_retry() {
     let node = Node::start(1, false).await;
     let key = node.call(create("", "audit:read")).await.unwrap().key;

@@ -104,6 +104,9 @@ async fn setup_token_works_once_and_the_last_admin_stays() {
     node.add_user("bob", Role::Admin).await;
     node.call(disable("ann")).await.unwrap();
     assert_eq!(reason(node.call(disable("bob")).await), Some(NotAllowed));
+    let role = Role::Supervisor.into();
+    let demote = v1::UpdateUserRequest { name: "bob".into(), role, ..Default::default() };
+    assert_eq!(reason(node.call(demote).await), Some(NotAllowed));
 }
 
 #[tokio::test]

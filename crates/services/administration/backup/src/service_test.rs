@@ -576,6 +576,19 @@ async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failed_scheduled_backup_is_repeated_within_five_minutes() {
+    let node = Fixture::with(v1::BackupSettings { interval_ms: 12 * HOUR_MS, ..settings() }).await;
+    node.list().await;
+    node.disk.faults(|faults| faults.read_only_dir = Some("backups"));
+    node.clock.advance_ms(12 * HOUR_MS);
+    assert_eq!(node.list().await[0].state(), BackupState::Failed);
+
+    node.disk.faults(|faults| faults.read_only_dir = None);
+    node.clock.advance_ms(5 * service_kit::MINUTE_MS);
+    assert_eq!(node.list().await[0].state(), BackupState::Complete);
+}
+
+#[tokio::test(start_paused = true)]
 async fn restricted_cell_is_stored_only_within_its_sites() {
     let shared = v1::Destination { shared: true, ..directory("/backups") };
     let mut settings = v1::BackupSettings { destination: Some(shared), ..settings() };

@@ -82,12 +82,16 @@ pub(crate) struct Provider {
     senders: Arc<()>,
     /// The sends that have reached the provider.
     pub(crate) attempts: usize,
+    /// The idempotency keys of those sends.
+    pub(crate) keys: BTreeSet<String>,
     pub(crate) probes: usize,
     /// The calls that have met `sign_in_error`.
     pub(crate) refused_sign_ins: usize,
     /// The recipients that the next accepted send does not reach.
     pub(crate) refused_copies: Option<Bounce>,
     pub(crate) inbox: Vec<Event>,
+    /// The furthest position in `inbox` at which a poll has started.
+    pub(crate) cursor_max: usize,
     /// The results of the checks besides the probe.
     pub(crate) checks: Vec<Check>,
     pub(crate) check_count: usize,
@@ -343,8 +347,12 @@ impl Adapter for Site {
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
         self.reach().await?;
-        let inbox = self.world.provider(&self.account, |provider| provider.inbox.clone());
-        let events = inbox[cursor.parse().unwrap_or(0)..].to_vec();
+        let start: usize = cursor.parse().unwrap_or(0);
+        let inbox = self.world.provider(&self.account, |provider| {
+            provider.cursor_max = provider.cursor_max.max(start);
+            provider.inbox.clone()
+        });
+        let events = inbox[start..].to_vec();
         Ok(Polled { events, cursor: inbox.len().to_string() })
     }
 
@@ -375,6 +383,7 @@ impl Adapter for Site {
         self.reach().await?;
         let (sender, senders_max, time) = self.provider(|provider| {
             provider.attempts += 1;
+            provider.keys.insert(message.idempotency_key.clone());
             (provider.senders.clone(), provider.senders_max, provider.send_time)
         });
         if senders_max.is_some_and(|allowed| Arc::strong_count(&sender) - 1 > allowed) {

@@ -131,6 +131,8 @@ async fn full_store_holds_new_mail_and_still_exchanges_messages_of_open_conversa
     assert_eq!(node.sent(MAIL), ["answer"]);
     let problems = node.context.problems.list().join("\n");
     assert!(problems.contains("new messages are left at the provider"));
+    let cursor = node.world.provider(MAIL, |provider| provider.cursor_max);
+    assert!(cursor <= 3, "the cursor must stay before the fourth mail");
 }
 
 #[tokio::test(start_paused = true)]

@@ -280,13 +280,18 @@ impl Service {
     /// Returns `ACCOUNT_NOT_FOUND` while the account is removed, so that the message waits.
     pub(crate) async fn is_seen(&self, incoming: &Incoming) -> Result<bool, Refusal> {
         self.context.channel_account(&incoming.account)?;
-        Ok(self.get_near::<DedupMarker>(&incoming.identity(), &incoming.id).await?.is_some())
+        match self.get_near::<DedupMarker>(&incoming.identity(), &incoming.id).await? {
+            Some(marker) => Ok(!Box::pin(self.drop_if_lost(incoming, &marker)).await?),
+            None => Ok(false),
+        }
     }
 
-    /// Lets a redelivery be recognized in the sender's cell.
-    async fn mark_seen(&self, incoming: &Incoming) -> Result<(), Refusal> {
+    /// Lets a redelivery be recognized in the sender's cell. `message_cell` is the cell with which the
+    /// message has committed, if that is another one, or else 0.
+    async fn mark_seen(&self, incoming: &Incoming, message_cell: u32) -> Result<(), Refusal> {
+        let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
-        writes.put(&DedupMarker { id: incoming.id.clone(), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker { id: incoming.id.clone(), wall_ms, message_cell });
         self.commit(self.cell_of(&incoming.identity())?, writes).await.map(drop)
     }
 
@@ -304,7 +309,7 @@ impl Service {
         // An automatic mail without a ticket is suspended, so it must not displace another copy.
         let is_deliverable = thread.is_some() || !incoming.is_automatic;
         if is_deliverable && !Box::pin(self.claim_mail(incoming)).await? {
-            return self.mark_seen(incoming).await.map(|()| Fate::Duplicate);
+            return self.mark_seen(incoming, 0).await.map(|()| Fate::Duplicate);
         }
         let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
         let contact_ms = self.last_contact_ms(incoming, thread).await;
@@ -323,7 +328,7 @@ impl Service {
             (None, Some(thread)) if asks_nothing => {
                 let tickets = self.context.links.tickets.get()?;
                 tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
-                self.mark_seen(incoming).await?;
+                self.mark_seen(incoming, 0).await?;
                 return Ok(Fate::Noted { ticket: thread.ticket_id.clone() });
             }
             (None, None) if incoming.is_automatic => {
@@ -331,7 +336,7 @@ impl Service {
                     Err(not_allowed("the mail is automatic, and belongs to no ticket"))
                 } else {
                     // A messenger's notice, such as of a new follower, was written by no one.
-                    self.mark_seen(incoming).await.map(|()| Fate::Ignored)
+                    self.mark_seen(incoming, 0).await.map(|()| Fate::Ignored)
                 };
             }
             (None, _) => Box::pin(self.open_with(&arrival)).await?,
@@ -343,7 +348,7 @@ impl Service {
             self.context.tolerate("wake held replies", self.commit(thread.cell, writes).await);
         }
         if cell != self.cell_of(&incoming.identity())? {
-            self.mark_seen(incoming).await?;
+            self.mark_seen(incoming, cell).await?;
         }
         Ok(Fate::Accepted { conversation, ticket: thread.map(|thread| thread.ticket_id.clone()) })
     }
@@ -495,7 +500,7 @@ impl Service {
         let incoming = arrival.incoming;
         let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
-        writes.create(&DedupMarker { id: incoming.id.clone(), wall_ms });
+        writes.create(&DedupMarker::new(incoming.id.clone(), wall_ms));
         for body in arrival.bodies {
             let files = self.context.links.files.get()?;
             files.add_small(&mut writes, cell, &incoming.owner(), body, "").await?;

@@ -24,6 +24,7 @@
 //! | `provider_send`, `pacing`, `hold` | One send budget for each account, and refusals of a whole account. |
 //! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
 //! | `health`, `tasks` | Probes, polling and the other loops of each account. |
+//! | `rewind` | Polling again after a restore. |
 //! | `mailboxes`, `mail_sign_in` | Signing in to a mailbox, testing and connecting it. |
 //! | `grants`, `acknowledgment` | A mailbox's renewed OAuth2 tokens, and its answer to new requests. |
 //! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
@@ -89,6 +90,9 @@ mod refusals_test;
 mod relay;
 mod release;
 mod reports;
+mod rewind;
+#[cfg(test)]
+mod rewind_test;
 mod routing;
 mod rules;
 mod schedule;

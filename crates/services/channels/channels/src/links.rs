@@ -124,7 +124,7 @@ impl Channels for Service {
     ) -> Result<(), Refusal> {
         self.remove_from_outbox(writes, cell, thread, sequence).await?;
         // An earlier resume link leads to a transcript that can have the message.
-        writes.put(&DedupMarker { id: revocation_id(thread), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker::new(revocation_id(thread), self.context.now_ms()));
         Ok(())
     }
 
@@ -153,7 +153,7 @@ impl Channels for Service {
             }
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
-            let sent = DedupMarker { id: part.key.clone(), wall_ms: self.context.now_ms() };
+            let sent = DedupMarker::new(part.key.clone(), self.context.now_ms());
             if !self.context.get_in_account::<DedupMarker>(&to.account, &sent.id).await?.is_empty()
             {
                 continue;

@@ -82,6 +82,27 @@ async fn copies_in_two_cells_are_one_request_at_once_and_days_apart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mailbox_with_another_residency_or_a_private_queue_keeps_its_copy() {
+    for is_private in [false, true] {
+        let node = two_mailboxes().await;
+        if is_private {
+            let queue = node.context.channel_account(SALES).unwrap().queue;
+            node.edit_routing(|routing| {
+                routing.queues.get_mut(&queue).unwrap().staff.private = true;
+            });
+        } else {
+            node.restrict_account(SALES, &["fra", "iad", "sha"]);
+        }
+        for account in [MAIL, SALES] {
+            let copy =
+                InboundMessage { provider_id: account.into(), ..mail(ANN, "Parcel", "where?") };
+            node.receive(account, copy).await;
+        }
+        assert_eq!(ticket_count(&node), 2, "{is_private}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bare_answer_to_two_mailboxes_joins_whichever_reads_it_first() {
     let node = two_mailboxes().await;
     node.configure(MAIL, |settings| settings.aliases = vec![BILLING.to_owned()]).await;

@@ -31,7 +31,7 @@ fn referring(sender: &str, earlier: &str, text: &str) -> InboundMessage {
     message
 }
 
-fn with_token(sender: &str, token: &str, text: &str) -> InboundMessage {
+pub(crate) fn with_token(sender: &str, token: &str, text: &str) -> InboundMessage {
     InboundMessage { reply_tokens: vec![token.to_owned()], ..mail(sender, "Re: Parcel", text) }
 }
 

@@ -224,6 +224,12 @@ impl SuspendedBody {
     }
 }
 
+impl DedupMarker {
+    pub(crate) fn new(id: String, wall_ms: u64) -> Self {
+        Self { id, wall_ms, message_cell: 0 }
+    }
+}
+
 /// A record of which each of an account's cells can have a version.
 pub(crate) trait Timestamped: service_kit::Entity {
     /// Returns the time of this version, in Unix milliseconds.

@@ -51,6 +51,8 @@ async fn replies_keep_their_order_through_errors_and_are_held_at_the_quota() {
     }
     wait(4).await;
     assert_eq!(node.sent(CHAT), ["welcome", "a reply that needs ", "two messages", "3", "4"]);
+    let keys = node.world.provider(CHAT, |provider| provider.keys.len());
+    assert_eq!(keys, 5, "a retry has the key of its first attempt");
     let states = node.states("T1-1");
     assert!(matches!(states[..], [Delivery::Sent, Delivery::Skipped(_), .., Delivery::Held(_)]));
     assert_eq!(node.delivery("T1-1").await.replies_left, Some(0));

@@ -164,7 +164,7 @@ impl Service {
         reason: &str,
     ) -> Result<Fate, Refusal> {
         let mut writes = Transaction::default();
-        writes.put(&DedupMarker { id: screened_id(&incoming), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker::new(screened_id(&incoming), self.context.now_ms()));
         if original.is_empty() {
             // A blocked sender's files must neither fill the storage nor stop the messenger.
             if message.files.is_empty() || self.has_room_for_content(&incoming.account).await? {

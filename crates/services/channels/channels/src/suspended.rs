@@ -211,7 +211,7 @@ impl Service {
             ..self.new_entry(account, &key, reason)?
         };
         let mut writes = Transaction::default();
-        writes.create(&DedupMarker { id: key, wall_ms: entry.received_wall_ms });
+        writes.create(&DedupMarker::new(key, entry.received_wall_ms));
         self.store_suspended(writes, entry, SuspendedBody::default()).await
     }
 
@@ -296,7 +296,7 @@ impl Service {
                 Err(refused) => self.context.log_failure("keep a suspended mail whole", &refused),
             }
         }
-        writes.create(&DedupMarker { id: key, wall_ms: entry.received_wall_ms });
+        writes.create(&DedupMarker::new(key, entry.received_wall_ms));
         let text_bytes_max = if is_only_listed { EXCERPT_BYTES_MAX } else { TEXT_BYTES_MAX };
         let body = SuspendedBody {
             raw: if is_only_listed { Bytes::new() } else { start },

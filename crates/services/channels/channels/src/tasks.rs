@@ -16,10 +16,11 @@ use crate::hold::REFUSED;
 use crate::pacing::THROTTLED;
 use crate::problems::to_problem;
 use crate::relay::concerns_only_polling;
+use crate::rewind::period_of;
 use crate::rules::RETRY;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
-use crate::stored::{Account, PollCursor};
+use crate::stored::{Account, PollCheckpoint, PollCursor};
 use crate::trail::failure_name;
 use crate::webhook_state::summarize;
 
@@ -152,18 +153,35 @@ impl Service {
         let current = stored.as_ref().map(|stored| &stored.value);
         let current =
             current.filter(|position| position.connected_wall_ms == account.connected_wall_ms);
-        let start = current.map_or(&account.start_cursor, |position| &position.cursor);
-        let (cursor, mut reached) = watch::channel(start.clone());
+        let mut saved = current.cloned().unwrap_or_else(|| PollCursor {
+            cursor: account.start_cursor.clone(),
+            ..PollCursor::default()
+        });
+        let era = self.context.store.era().number();
+        if stored.as_ref().is_some_and(|stored| stored.revision < era)
+            && let Some(earlier) = self.cursor_before_restore(account, cell).await?
+        {
+            saved.cursor = earlier;
+        }
+        let (cursor, mut reached) = watch::channel(saved.cursor.clone());
         let saving = async {
             while reached.changed().await.is_ok() {
                 let value = PollCursor {
                     account: account.name.clone(),
                     cursor: reached.borrow_and_update().clone(),
                     connected_wall_ms: account.connected_wall_ms,
+                    period: period_of(self.context.now_ms()),
                 };
                 let mut writes = Transaction::default();
                 writes.create_or_update(stored.as_ref(), &value).may_wait();
+                if value.period != saved.period {
+                    // An empty cursor starts over, and skips the mail that was marked as seen.
+                    let start = if saved.cursor.is_empty() { &value } else { &saved };
+                    let position = PollCursor { cursor: start.cursor.clone(), ..value.clone() };
+                    writes.put(&PollCheckpoint { position: Some(position) });
+                }
                 let revision = self.commit(cell, writes).await?;
+                saved.clone_from(&value);
                 stored = Some(Stored { value, revision });
             }
             Ok(())

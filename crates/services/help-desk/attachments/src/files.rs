@@ -196,15 +196,21 @@ impl Attachments {
         is_anonymous: bool,
     ) -> Result<Stored<File>, Refusal> {
         let store = &self.context.store;
-        // An exempt file has no quota to check, and is almost always new.
-        let mut needs_lookup = !new.is_exempt;
+        // An exempt file is almost always new, and the read for the quotas finds any other.
+        let mut needs_lookup = false;
         retry_on_conflict!({
             if needs_lookup && let Some(same) = store.get::<File>(cell, &new.id()).await? {
                 return Ok(same);
             }
             needs_lookup = true;
             if !new.is_exempt {
-                self.check_quotas(cell, new, is_anonymous).await?;
+                let key = model::counted_key(&new.owner);
+                let scan = Scan::prefix(File::KIND, Order::IndexKey, &key);
+                let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
+                if let Some(same) = owned.iter().find(|file| file.value.id() == new.id()) {
+                    return Ok(same.clone());
+                }
+                self.check_quotas(cell, new, &owned, is_anonymous).await?;
             }
             let mut writes = Transaction::default();
             writes.create(new);
@@ -214,7 +220,14 @@ impl Attachments {
         })
     }
 
-    async fn check_quotas(&self, cell: u32, new: &File, is_anonymous: bool) -> Result<(), Refusal> {
+    /// Checks that there is room for `new` next to its owner's files that count against a quota.
+    async fn check_quotas(
+        &self,
+        cell: u32,
+        new: &File,
+        owned: &[Stored<File>],
+        is_anonymous: bool,
+    ) -> Result<(), Refusal> {
         let store = &self.context.store;
         if is_anonymous {
             store.check_room_for_anonymous(cell)?;
@@ -230,8 +243,6 @@ impl Attachments {
         } else {
             (Quota::OWNER, "the customer")
         };
-        let scan = Scan::prefix(File::KIND, Order::IndexKey, &model::counted_key(&new.owner));
-        let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
         let unclaimed = owned.iter().filter(|file| file.value.is_early());
         let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
         let recent = (owned.iter())

@@ -79,14 +79,19 @@ impl Attachments {
         let owner = self.readable(&request.conversation_id, call).await?;
         let owner = self.owner(&owner)?;
         let (cell, file) = self.find(&owner, &request.attachment_id).await?;
-        if file.is_unclaimed {
+        // A file that has a conversation is claimed by its ticket, or when it would expire.
+        if file.lacks_conversation() {
             self.claim(cell, &owner.hash, &request.conversation_id).await?;
         }
         let caller = principal(call)?;
+        // The scopes of this RPC show transcripts, and not what else a ticket keeps.
+        let is_allowed = if caller.role() == Role::Integration {
+            file.uploaders.contains(&caller.label())
+        } else {
+            self.may_read(caller, &file).await?
+        };
         // The file may have no ticket yet, and a guest reads a transcript without its ticket.
-        if !self.may_read(caller, &file).await?
-            && !self.sent_files(&request.conversation_id).await?.contains(&file.sha256)
-        {
+        if !is_allowed && !self.sent_files(&request.conversation_id).await?.contains(&file.sha256) {
             return Err(not_found(File::KIND, &request.attachment_id));
         }
         let is_customer = caller.role() == Role::Customer;

@@ -1,5 +1,6 @@
 //! Tests of three nodes at three sites that share their record stores.
 
+mod key_test;
 mod loss_test;
 mod recording_test;
 mod slow_link_test;
@@ -18,7 +19,8 @@ use ports::FileDescriptions as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{
     Attachment, ConversationSummary, ErrorReason, GetConversationRequest, GetTranscriptRequest,
-    GetTranscriptResponse, Principal, Refusal, Role,
+    GetTranscriptResponse, Principal, Refusal, Role, SupervisorServiceGetTranscriptRequest,
+    SupervisorServiceGetTranscriptResponse,
 };
 use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
@@ -50,6 +52,7 @@ struct World {
     running: Mutex<BTreeMap<String, Arc<Attachments>>>,
     /// The bandwidth for requests, if it is limited. A request holds the lock while it travels.
     link_bytes_per_s: tokio::sync::Mutex<Option<u64>>,
+    round_trip: Mutex<Duration>,
 }
 
 #[async_trait::async_trait]
@@ -70,6 +73,10 @@ impl Peers for World {
             }
         };
         tokio::time::timeout(timeout, travel).await.map_err(|_| not_leader(None))?;
+        let round_trip = *self.round_trip.lock();
+        if !round_trip.is_zero() {
+            sleep(round_trip).await;
+        }
         assert!(request.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
         let node = self.running.lock().get(node).cloned();
         node.ok_or_else(|| not_leader(None))?.handle(request).await
@@ -95,6 +102,14 @@ fn transcript() -> GetTranscriptResponse {
     GetTranscriptResponse { items, ..Default::default() }
 }
 
+fn summary() -> ConversationSummary {
+    ConversationSummary {
+        account: ACCOUNT.to_owned(),
+        customer: "ann".to_owned(),
+        ..Default::default()
+    }
+}
+
 fn engine(handlers: &mut Handlers<()>) {
     handlers.add::<GetTranscriptRequest>(|(), _, call| {
         Box::pin(async {
@@ -105,16 +120,16 @@ fn engine(handlers: &mut Handlers<()>) {
             }
         })
     });
+    handlers.add::<SupervisorServiceGetTranscriptRequest>(|(), _, _| {
+        let conversation = Some(summary());
+        let response =
+            SupervisorServiceGetTranscriptResponse { conversation, ..Default::default() };
+        Box::pin(std::future::ready(Ok(response)))
+    });
     handlers.add::<proto_api::v1::ListConversationsRequest>(|(), _, _| {
         Box::pin(async { Ok(proto_api::v1::ListConversationsResponse::default()) })
     });
-    handlers.add::<GetConversationRequest>(|(), _, _| {
-        conversation_response(Some(ConversationSummary {
-            account: ACCOUNT.to_owned(),
-            customer: "ann".to_owned(),
-            ..Default::default()
-        }))
-    });
+    handlers.add::<GetConversationRequest>(|(), _, _| conversation_response(Some(summary())));
 }
 
 fn owner(customer: &str) -> Address {

@@ -13,15 +13,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::future::join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{ClusterNode, Entity, Order, RetryPolicy, Scan, Stored, Transaction};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use types::routing_config::Residency;
 
 use crate::Attachments;
 use crate::copies::{Spread, allows};
 use crate::health::{Finding, ReplicationInputs};
+use crate::local::CHUNK_BYTES;
 use crate::model::parse_blob;
 use crate::stored::peer_request::Operation;
 use crate::stored::{File, Removal};
@@ -42,8 +44,12 @@ const BATCH_PAUSE_FACTOR: u32 = 4;
 const BATCH_NAMES: usize = if cfg!(test) { 2 } else { 20_000 };
 /// The delays after sweeps that left work undone.
 const RETRY: RetryPolicy = RetryPolicy::growing(1_000, INTERVAL.as_millis() as u64);
-/// The files that are copied at the same time. Each is held in memory.
-const COPIES_IN_FLIGHT: usize = 4;
+/// The large files that are copied at the same time. Each is held in memory.
+const LARGE_COPIES_IN_FLIGHT: usize = 4;
+/// The small files that can take the place of a large one. Their copies mostly wait for round trips.
+const SMALL_PER_LARGE: usize = 8;
+/// The size of a small file. Those that replace a large one put no more on a link than its chunk does.
+const SMALL_BYTES: u64 = (CHUNK_BYTES / SMALL_PER_LARGE) as u64;
 
 /// What the status says about files that have no copy left.
 const NO_COPY_LEFT: &str = "no copy of some is left; run `antiphon conversation attachment lost` \
@@ -308,8 +314,9 @@ impl Attachments {
             tally.repairs += repairs.len() as u64;
             tally.short_files += repairs.iter().filter(|repair| repair.is_short).count() as u64;
             if pass == Pass::Repair {
-                let repairing = stream::iter(repairs).map(|repair| self.repair(cell, repair));
-                let results: Vec<_> = repairing.buffer_unordered(COPIES_IN_FLIGHT).collect().await;
+                let slots = Semaphore::new(LARGE_COPIES_IN_FLIGHT * SMALL_PER_LARGE);
+                let repairing = repairs.into_iter().map(|repair| self.repair(cell, repair, &slots));
+                let results = join_all(Vec::from_iter(repairing)).await;
                 if let Some(refused) = results.into_iter().find_map(Result::err) {
                     tally.repair_error = Some(refused.message);
                 }
@@ -405,8 +412,10 @@ impl Attachments {
     }
 
     /// Replaces the holders that are leaving, have left the cluster or the residency, or have lost the file.
-    async fn repair(&self, cell: u32, repair: Repair) -> Result<(), Refusal> {
+    async fn repair(&self, cell: u32, repair: Repair, slots: &Semaphore) -> Result<(), Refusal> {
         let found = &repair.found;
+        let needed = found.value.size_bytes.div_ceil(SMALL_BYTES).clamp(1, SMALL_PER_LARGE as u64);
+        let _slots = slots.acquire_many(needed as u32).await;
         let kept = &repair.kept;
         let mut file = found.value.clone();
         file.holders = if repair.is_short {

@@ -9,8 +9,8 @@ use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
 use requests::errors::is_transient;
 use service_kit::{
-    Address, DAY_MS, DataClass, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction,
-    Worker, event_fact, retry_on_conflict,
+    Address, DAY_MS, DataClass, Entity as _, FeedEvent, RESTORED_EVENT, Snapshot, Stored, Timer,
+    Transaction, Worker, event_fact, retry_on_conflict,
 };
 
 use crate::Service;
@@ -192,6 +192,7 @@ impl Timer for ProfileExpiry {
 }
 
 /// Notes the conversations that open on asynchronous channels. Their events do not name the customer.
+/// It also starts the repair after a restore.
 pub(crate) struct ContactWorker;
 
 impl Worker for ContactWorker {
@@ -205,12 +206,15 @@ impl Worker for ContactWorker {
 
     fn handle(
         &self,
-        _group: u32,
-        _records: &Snapshot,
+        group: u32,
+        records: &Snapshot,
         entry: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
+        if event.kind == RESTORED_EVENT {
+            crate::repair::schedule(group, records, writes)?;
+        }
         let has = |fact: &str| event_fact(event, fact) == "true";
         if event.kind == "conversation.opened" && has("asynchronous") && !has("synthetic") {
             writes.overwrite(&Contact {

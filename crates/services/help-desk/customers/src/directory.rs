@@ -261,10 +261,11 @@ impl Service {
     /// cell. The pointer is read before the profile, so a stale update fails its precondition.
     pub(crate) async fn update_pointer(&self, identity: Address, id: &str) -> Result<(), Refusal> {
         let Lookup { pointer, profile } = self.lookup(&identity).await?;
-        let profile = match pointer {
-            Some(_) => profile,
-            None => self.resolve(id).await?,
-        };
+        let now_ms = self.context.now_ms();
+        let is_claimed = pointer.iter().any(|(_, read)| read.value.claimed_until_wall_ms > now_ms);
+        // After a restore, a pointer can still name the identity's former profile.
+        let is_free = profile.is_none() && !is_claimed;
+        let profile = if is_free { self.resolve(id).await? } else { profile };
         let wanted = profile.and_then(|profile| pointer_to(&profile.value, &identity));
         let home = self.home_cell(&identity).ok();
         let home = home.or(pointer.as_ref().map(|pointer| pointer.0));
@@ -282,7 +283,7 @@ impl Service {
         };
         let is_obsolete = match wanted {
             Some(_) => home != Some(cell),
-            None => before.value.claimed_until_wall_ms <= self.context.now_ms(),
+            None => !is_claimed,
         };
         if is_obsolete {
             let mut writes = Transaction::default();

@@ -3,8 +3,8 @@
 //! An erasure goes from the leaves to the root: the other services need the conversations' IDs, which
 //! the tombstones hide. Until the tombstones are written, a service can still read a conversation
 //! and store something about it, such as a translation. The services therefore erase once more after
-//! that. A ticket can also open a conversation until it is deleted, so the job repeats while one is
-//! open.
+//! that. A ticket can also open a conversation until it is deleted, and so can the customer. The job
+//! repeats while one is open, or is later than the tombstone.
 //!
 //! Invariant: every step can be repeated, and a job drops its identities before it asks for the purge.
 //!
@@ -179,11 +179,14 @@ impl Service {
         Ok(())
     }
 
-    /// Erases a job's identities, and drops them from the job unless one has an open conversation again.
+    /// Erases a job's identities, and drops them from the job unless one has a new conversation.
     async fn run_pass(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
-        Box::pin(self.erase_identities(cell, job)).await?;
-        for erased in &job.value.identities {
-            if !self.unended(&erased.identity()).await?.is_empty() {
+        for cleared in Box::pin(self.erase_identities(cell, job)).await? {
+            let identity = cleared.subject.identity;
+            // The open ones come first, so that one that ends in between is not missed.
+            let open = self.unended(&identity).await?;
+            let (_, opened_ms) = self.subject(identity).await?;
+            if !open.is_empty() || opened_ms > cleared.erased_wall_ms {
                 return Ok(());
             }
         }
@@ -194,7 +197,7 @@ impl Service {
         &self,
         cell: u32,
         job: &mut Stored<ErasureJob>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Vec<Cleared>, Refusal> {
         let mut clearing = Vec::new();
         for erased in &job.value.identities {
             clearing.push(self.clear(cell, job, erased));
@@ -212,7 +215,8 @@ impl Service {
         for cleared in &all_cleared {
             hiding.push(self.hide(cleared));
         }
-        try_join_all(hiding).await.map(drop)
+        try_join_all(hiding).await?;
+        Ok(all_cleared)
     }
 
     /// Ends an identity's conversations, and deletes what the other services store about it.

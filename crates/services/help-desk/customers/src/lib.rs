@@ -13,6 +13,7 @@
 //! | `proof`, `codes`, `import` | The ways in which identities become verified. |
 //! | `history`, `privacy` | Conversations, export and the request to erase. |
 //! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
+//! | `repair` | Changes that a restore has kept only in one cell. |
 //! | `portable` | Profiles in the imports and exports of a whole help desk. |
 //! | `crm` | The call to the company's CRM. |
 //!
@@ -34,6 +35,7 @@ mod portable;
 mod privacy;
 mod profiles;
 mod proof;
+mod repair;
 mod restored;
 mod search;
 #[cfg(test)]
@@ -69,6 +71,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     timers.push(Arc::new(contacts::ProfileExpiry(service.clone())));
     timers.push(Arc::new(directory::PointerTimer(service.clone())));
     timers.push(Arc::new(erasure::Eraser(service.clone())));
+    timers.push(Arc::new(repair::RepairTimer(service.clone())));
     timers.push(Arc::new(restored::RestoredEraser(service.clone())));
     let handlers = [
         codes::declare,

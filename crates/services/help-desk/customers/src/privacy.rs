@@ -17,12 +17,12 @@ use requests::errors::{RefusalExt as _, field_invalid, outcome_unknown, refusal}
 use requests::limits;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DataSubject, PersonalData, Stored, Transaction, invalid_page_token, not_allowed,
-    principal,
+    Address, DataSubject, PersonalData, Stored, Transaction, has_ended, invalid_page_token,
+    not_allowed, principal,
 };
 use tokio::time::timeout;
 
-use crate::directory::within_lease;
+use crate::directory::{busy, within_lease};
 use crate::history::{PAGE, ended_request, open_request};
 use crate::model::{address_of, cell_of};
 use crate::stored::{ErasureJob, Profile};
@@ -138,10 +138,10 @@ impl Service {
         request.page_size = (size - found.len()) as u32;
         let ended = self.context.api.call_as_system(&request).await?;
         require_complete(&ended.missing_cells, ended.damaged)?;
-        let has_ended = |id: &str| {
+        let is_listed = |id: &str| {
             ended.conversations.iter().any(|conversation| conversation.conversation_id == id)
         };
-        found.retain(|open| !has_ended(&open.conversation_id));
+        found.retain(|open| !is_listed(&open.conversation_id));
         found.extend(ended.conversations);
         Ok((found, ended.next_page_token))
     }
@@ -154,7 +154,7 @@ impl Service {
         loop {
             let (page, next) = self.list_page(&identity, &token, 0).await?;
             for conversation in page {
-                if conversation.ended_wall_ms != 0 {
+                if conversation.ended_wall_ms != 0 || has_ended(conversation.state()) {
                     latest_ms = conversation.opened_wall_ms.max(latest_ms);
                 }
                 conversation_ids.push(conversation.conversation_id);
@@ -244,7 +244,7 @@ impl Service {
                 "the erasure has begun but is not complete, because sites are distant or a cell \
                       does not respond; it continues by itself; repeat the request to wait for it"
                     .to_owned(),
-            ..outcome_unknown()
+            ..outcome_unknown().with("cause", "erasureRunning")
         };
         timeout(ERASURE_WAIT, self.until_erased(cell, id)).await.map_err(unfinished)
     }
@@ -344,9 +344,13 @@ async fn erase_profile(
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
     let target = service.resolve(id).await?;
-    let target = target.map_or_else(|| id.to_owned(), |found| found.value.id);
+    let target = &target.map_or_else(|| id.to_owned(), |found| found.value.id);
     let rule = |found: Stored<Profile>| async move {
         let profile = &found.value;
+        // After a merge in the meantime, this call would wait for the wrong job.
+        if profile.id != *target {
+            return Err(busy());
+        }
         let running = service.context.store.get::<ErasureJob>(cell_of(&profile.id)?, &profile.id);
         let mut writes = Transaction::default();
         if running.await?.is_none() {
@@ -367,6 +371,6 @@ async fn erase_profile(
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
     let response = service.change(call, id, request_id, rule).await?;
-    service.await_erasure(cell_of(&target)?, &target).await?;
+    service.await_erasure(cell_of(target)?, target).await?;
     Ok(response)
 }

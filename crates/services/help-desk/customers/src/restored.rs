@@ -4,8 +4,11 @@
 //! the other services' records and the conversations. Staff see a customer until then, so the fastest
 //! searches come first, and each one's results are erased before the next one starts.
 //!
-//! Invariant: an erasure that the backup already has is not repeated, because its customer may have
-//! returned since.
+//! An erasure that ran while the cells were captured can be in one of them and missing from another.
+//! Those that the cells have from that period are therefore repeated too, also after a recovery.
+//!
+//! Invariant: no other erasure that the cells have is repeated, because its customer may have returned
+//! since. Neither is one whose customer has a later conversation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +24,9 @@ use crate::history::ended_request;
 use crate::privacy::require_complete;
 use crate::stored::{ErasureJob, Pointer};
 
+/// The times of erasures in Unix milliseconds, by the hash of their identity.
+type ErasureTimes = BTreeMap<String, u64>;
+
 /// The timer of [`RestoredErasures`].
 pub(crate) struct RestoredEraser(pub(crate) Arc<Service>);
 
@@ -35,9 +41,13 @@ impl Timer for RestoredEraser {
         let restored = Stored::<RestoredErasures>::decode(due)?.value;
         let first_cell = service.context.store.cells().first().copied();
         let first_cell = first_cell.ok_or_else(|| internal("the cluster has no cell"))?;
+        let mut recent = ErasureTimes::new();
+        if restored.tombstones.is_empty() {
+            recent = service.recent_erasures().await?;
+        }
         let lacking = service.lacking(restored.tombstones).await?;
         let fence = Fence::new(&service.context, &restored.id);
-        let unknown = fence.guard(Box::pin(service.erase_again(&lacking))).await?;
+        let unknown = fence.guard(Box::pin(service.erase_again(&lacking, &recent))).await?;
         for tombstone in &lacking {
             if unknown.contains(&tombstone.id) {
                 // With the tombstone, later backups count as having this erasure.
@@ -45,7 +55,7 @@ impl Timer for RestoredEraser {
                 service.write_tombstone(first_cell, id, *erased_wall_ms).await?;
             }
         }
-        let identities = lacking.len() - unknown.len();
+        let identities = lacking.len() + recent.len() - unknown.len();
         tracing::info!(identities, "applied the erasures that followed the backup");
         let mut writes = Transaction::default();
         writes.delete::<RestoredErasures>(&restored.id);
@@ -59,7 +69,7 @@ impl Service {
     /// Returns the tombstones that are later than what any cell has for their identity.
     async fn lacking(&self, mut tombstones: Vec<Tombstone>) -> Result<Vec<Tombstone>, Refusal> {
         let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
-        let mut known = BTreeMap::<String, u64>::new();
+        let mut known = ErasureTimes::new();
         for (_, tombstone) in self.context.store.scan_cells::<Tombstone>(scan).await? {
             let latest_ms = known.entry(tombstone.id).or_default();
             *latest_ms = tombstone.erased_wall_ms.max(*latest_ms);
@@ -68,27 +78,66 @@ impl Service {
         Ok(tombstones)
     }
 
-    /// Erases the identities of `tombstones`. Returns the hashes of those that have no data here.
-    async fn erase_again(&self, tombstones: &[Tombstone]) -> Result<BTreeSet<String>, Refusal> {
-        let missing = tombstones.iter().map(|tombstone| tombstone.id.clone()).collect();
+    /// Returns the erasures from the period in which the restored cells differ.
+    async fn recent_erasures(&self) -> Result<ErasureTimes, Refusal> {
+        let store = &self.context.store;
+        let since_ms = store.local_control().cells_differ_since_ms();
+        let mut recent = ErasureTimes::new();
+        for cell in store.cells() {
+            let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
+            for Stored { value, revision } in store.scan_all::<Tombstone>(cell, scan).await? {
+                if revision < store.era().number() && value.erased_wall_ms >= since_ms {
+                    let latest_ms = recent.entry(value.id).or_default();
+                    *latest_ms = value.erased_wall_ms.max(*latest_ms);
+                }
+            }
+        }
+        Ok(recent)
+    }
+
+    /// Returns true if an identity has a conversation that its erasure must not reach.
+    async fn has_returned(&self, identity: &Address, erased_wall_ms: u64) -> Result<bool, Refusal> {
+        let open = self.unended(identity).await?;
+        let (_, ended_ms) = self.subject(identity.clone()).await?;
+        let latest_ms = open.iter().map(|found| found.opened_wall_ms).fold(ended_ms, u64::max);
+        Ok(latest_ms > erased_wall_ms)
+    }
+
+    /// Erases the identities of both lists. Returns the hashes of those that have no data here.
+    async fn erase_again(
+        &self,
+        lacking: &[Tombstone],
+        recent: &ErasureTimes,
+    ) -> Result<BTreeSet<String>, Refusal> {
+        let listed = lacking.iter().map(|tombstone| &tombstone.id);
+        let missing = listed.chain(recent.keys()).cloned().collect();
         let mut search = IdentitySearch { missing, ..IdentitySearch::default() };
         self.identify_in_profiles(&mut search).await?;
-        self.erase_found(&mut search).await?;
+        self.erase_found(&mut search, recent).await?;
         self.identify_in_open(&mut search).await?;
-        self.erase_found(&mut search).await?;
+        self.erase_found(&mut search, recent).await?;
         for service in self.personal_data() {
             service.identify(&mut search).await?;
-            self.erase_found(&mut search).await?;
+            self.erase_found(&mut search, recent).await?;
         }
         self.identify_in_ended(&mut search).await?;
-        self.erase_found(&mut search).await?;
+        self.erase_found(&mut search, recent).await?;
         Ok(search.missing)
     }
 
     /// Erases the identities that a search has found since the last call.
-    async fn erase_found(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+    async fn erase_found(
+        &self,
+        search: &mut IdentitySearch,
+        recent: &ErasureTimes,
+    ) -> Result<(), Refusal> {
         let mut jobs = Vec::new();
-        for identity in std::mem::take(&mut search.found).into_values() {
+        for (hash, identity) in std::mem::take(&mut search.found) {
+            if let Some(&erased_wall_ms) = recent.get(&hash)
+                && self.has_returned(&identity, erased_wall_ms).await?
+            {
+                continue;
+            }
             let cell = self.erasure_cell(&identity)?;
             let job = ErasureJob::of_identity(&identity, "system".to_owned(), &self.context);
             let mut writes = Transaction::default();

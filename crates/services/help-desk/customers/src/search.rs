@@ -15,8 +15,8 @@ use records::{Query, Record};
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
 use requests::normalize;
-use service_kit::{Cursors, Entity as _, Order, Returned, Scan, Stored, is_east_asian, principal};
-use text::{simplified, unaccented};
+use service_kit::{Cursors, Entity as _, Order, Returned, Scan, Stored, principal};
+use text::{is_east_asian, simplified, unaccented};
 use tokio::time::timeout;
 
 use crate::callers::number_digits;

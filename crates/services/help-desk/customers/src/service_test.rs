@@ -5,6 +5,7 @@ mod crm_test;
 mod distance_test;
 mod escalation_test;
 mod late_pass_test;
+mod restore_test;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,10 +139,13 @@ fn conversations() -> impl Iterator<Item = engine::ConversationSummary> {
 type Items = Arc<Mutex<Vec<engine::TranscriptItem>>>;
 /// The IDs of the open conversations. Ending `c1-11` opens `c1-12`, as a ticket can.
 type Open = Arc<Mutex<Vec<String>>>;
+/// The ended conversations that a test has added.
+type Ended = Arc<Mutex<Vec<engine::ConversationSummary>>>;
 
 struct EngineState {
     items: Items,
     open: Open,
+    ended: Ended,
 }
 
 fn declare_engine(handlers: &mut Handlers<EngineState>) {
@@ -181,9 +185,9 @@ fn declare_engine(handlers: &mut Handlers<EngineState>) {
         open.extend((request.conversation_id == "c1-11").then(|| "c1-12".to_owned()));
         ready(Default::default())
     });
-    handlers.add::<engine::SearchArchiveRequest>(|_, request, _| {
-        let found =
-            conversations().filter(|conversation| conversation.customer == request.customer);
+    handlers.add::<engine::SearchArchiveRequest>(|state, request, _| {
+        let all = conversations().chain(state.ended.lock().clone());
+        let found = all.filter(|conversation| conversation.customer == request.customer);
         ready(engine::SearchArchiveResponse {
             conversations: found.collect(),
             ..Default::default()
@@ -196,6 +200,7 @@ struct Fixture {
     others: Arc<Others>,
     items: Items,
     open: Open,
+    ended: Ended,
 }
 
 deref_to_node!(Fixture);
@@ -215,10 +220,24 @@ impl Fixture {
         crate::register(&node.context, &mut node.registry);
         let items = Items::default();
         let open = Open::default();
-        let state = EngineState { items: items.clone(), open: open.clone() };
+        let ended = Ended::default();
+        let state = EngineState { items: items.clone(), open: open.clone(), ended: ended.clone() };
         node.serve_engine(&[declare_engine], state);
         node.start_runner();
-        Self { node, others, items, open }
+        Self { node, others, items, open, ended }
+    }
+
+    /// Lets a millisecond pass, in which the conversation `c1-30` of an identity opens and ends.
+    fn add_ended(&self, text: &str) {
+        self.clock.advance_ms(1);
+        self.ended.lock().push(engine::ConversationSummary {
+            conversation_id: "c1-30".to_owned(),
+            account: at(text).account,
+            customer: at(text).customer,
+            opened_wall_ms: self.context.now_ms(),
+            ended_wall_ms: self.context.now_ms(),
+            ..Default::default()
+        });
     }
 
     async fn call_as<R: Rpc>(&self, role: Role, request: R) -> Result<R::Response, Refusal> {
@@ -505,6 +524,16 @@ async fn identity_has_one_profile_and_one_residency() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn staff_outside_the_residency_find_no_profile() {
+    let fixture = Fixture::new();
+    fixture.import("identity.web-cn\nli\n").await;
+    for (agent, expected) in [("li-wei", 1), ("felix-braun", 0)] {
+        let found = fixture.node.call_as(agent_principal(agent), SearchCustomersRequest::default());
+        assert_eq!(found.await.unwrap().customers.len(), expected, "{agent}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn merge_proves_nothing_and_unmerge_restores_both_profiles() {
     let fixture = Fixture::new();
     fixture.import(ANN).await;
@@ -587,6 +616,34 @@ async fn code_verifies_within_five_attempts_and_never_by_email() {
         }
         assert_eq!(fixture.proven(phone).await.len(), usize::from(is_proven));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn code_is_sent_three_times_and_expires_after_ten_minutes() {
+    let fixture = Fixture::new();
+    let customer_id = fixture.id_of("c1-1").await;
+    let phone = "sms-us:+15550100199";
+    fixture.add(Role::Agent, &customer_id, identity(phone, false)).await.unwrap();
+    for is_sent in [true, true, true, false] {
+        let send = SendVerificationCodeRequest {
+            request_id: fixture.id(),
+            customer_id: customer_id.clone(),
+            identity: key(phone),
+        };
+        assert_eq!(fixture.call(send).await.is_ok(), is_sent);
+    }
+    let code =
+        fixture.others.0.lock()[0].replace(|character: char| !character.is_ascii_digit(), "");
+    write_as(&fixture, engine::author::Kind::Customer, &format!("{phone} {code}"));
+    fixture.clock.advance_ms(10 * MINUTE_MS);
+    let confirm = ConfirmVerificationCodeRequest {
+        request_id: fixture.id(),
+        customer_id,
+        identity: key(phone),
+        code,
+        conversation_id: "c1-1".to_owned(),
+    };
+    assert_eq!(fixture.call(confirm).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
 }
 
 #[tokio::test(start_paused = true)]

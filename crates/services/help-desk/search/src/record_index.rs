@@ -457,7 +457,7 @@ mod tests {
         assert_eq!(state.update(replaying, Demand::Commit).err(), Some(Failure::Unavailable));
         assert_eq!(state.index.documents(), 2);
         assert!(state.update(records.clone(), Demand::Commit).is_ok());
-        records.begin_era(Era::above(9), "a", 0);
+        records.begin_era(Era::above(9), "a", 0, 0);
         assert_eq!(state.update(records.clone(), Demand::Commit).err(), Some(Failure::Damaged));
         drop(state);
         assert_eq!(open(directory.path(), "b", &records).index.documents(), 0);

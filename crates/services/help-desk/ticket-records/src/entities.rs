@@ -640,6 +640,12 @@ impl Job {
         Self { id, kind, subject, due_wall_ms: now_ms, created_wall_ms: now_ms, ..Self::default() }
     }
 
+    /// Returns the job that makes a ticket's conversations follow it.
+    pub fn follow(ticket_id: &str, now_ms: u64) -> Self {
+        let id = format!("{}follow", parts_prefix(ticket_id));
+        Self::new(id, JobKind::FollowTicket, ticket_id.to_owned(), now_ms)
+    }
+
     /// Returns the job that copies a merged ticket's entries to the remaining ticket.
     pub fn merge(ticket_id: &str, now_ms: u64) -> Self {
         let id = format!("{}merge", parts_prefix(ticket_id));

@@ -6,6 +6,7 @@
 //! - Configuration: [`model::Policy`] is everything outside a ticket that the rules depend on, such
 //!   as the [`settings`]. [`check`] validates values against it.
 //! - Parts of a ticket: [`clock`], [`mail`], `routing`, and what it has at its [`start`].
+//!   `restore` has the jobs that it repeats after a restore.
 //! - Moving: [`imported`] and [`exported`] convert between tickets and the threads of other help desks.
 //! - Views: [`criteria`] selects tickets, [`scan`] reads a page of them, and [`counts`] counts them.
 //!   [`backlog`] has the wallboard's figures.
@@ -34,6 +35,7 @@ pub mod mail;
 pub mod model;
 mod presence;
 pub mod reply_address;
+mod restore;
 mod routing;
 pub mod rules;
 pub mod scan;

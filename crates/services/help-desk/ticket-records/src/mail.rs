@@ -53,7 +53,46 @@ impl MailParts {
     }
 }
 
+impl EntryRecord {
+    /// Returns a copy whose mail names `address` neither as a recipient nor for replies.
+    pub fn without_recipient(&self, address: &str) -> Self {
+        let mut changed = self.clone();
+        if let Some(mail) = changed.entry.as_mut().and_then(|entry| entry.mail.as_mut()) {
+            for recipients in [&mut mail.to, &mut mail.cc, &mut mail.bcc] {
+                recipients.retain(|mailbox| mailbox.address != address);
+            }
+            if mail.reply_to.as_ref().is_some_and(|mailbox| mailbox.address == address) {
+                mail.reply_to = None;
+            }
+        }
+        changed
+    }
+
+    /// If undoing this reply would bring back one of `excerpts` as the ticket's preview, returns a copy
+    /// that lacks it.
+    pub fn without_preview(&self, excerpts: &[String]) -> Option<Self> {
+        let preview = &self.undo.as_ref()?.preview;
+        if preview.is_empty() || !excerpts.contains(preview) {
+            return None;
+        }
+        let mut changed = self.clone();
+        changed.undo.get_or_insert_default().preview.clear();
+        Some(changed)
+    }
+}
+
 impl MailThread {
+    /// Removes an address that is not the customer's from the thread.
+    pub fn forget(&mut self, address: &str, customer: &str) {
+        self.participants.retain(|other| other != address);
+        self.third_parties.retain(|other| other != address);
+        self.merged_senders.retain(|other| other != address);
+        if self.reply_to == address {
+            // The customer's own address stands for an unknown author.
+            self.set_reply_to(customer.to_owned());
+        }
+    }
+
     /// Returns the subject of the next public mail.
     pub fn reply_subject(&self, ticket_subject: &str) -> String {
         if !self.subject.is_empty() {

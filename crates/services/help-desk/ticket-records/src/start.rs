@@ -6,7 +6,7 @@ use text::is_blank;
 
 use crate::check::SUBJECT_BYTES_MAX;
 use crate::model::{Policy, one_line};
-use crate::stored::{EntryRecord, MailParts};
+use crate::stored::{EntryRecord, MailParts, RoutingState, TicketRecord};
 use crate::v1::{MailHeaders, Mailbox, SenderWarning, Ticket};
 
 /// The subject of a ticket until its customer has written.
@@ -27,6 +27,36 @@ pub fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
         customer: identity.customer.clone(),
         site: site.unwrap_or_default(),
         ..Ticket::default()
+    }
+}
+
+/// Returns the record of a ticket that is split off `source`.
+pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> TicketRecord {
+    let old = source.ticket().clone();
+    let ticket = Ticket {
+        ticket_id,
+        subject,
+        account: old.account,
+        customer: old.customer,
+        customer_name: old.customer_name,
+        customer_level: old.customer_level,
+        customer_tags: old.customer_tags,
+        language: old.language,
+        queue: old.queue,
+        site: old.site,
+        source: old.source,
+        channel: old.channel,
+        channel_name: old.channel_name,
+        reach: old.reach,
+        reply_email: old.reply_email,
+        ..Ticket::default()
+    };
+    TicketRecord {
+        ticket: Some(ticket),
+        routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
+        shows_customer: source.shows_customer,
+        staff_creator: source.staff_creator.clone(),
+        ..TicketRecord::default()
     }
 }
 

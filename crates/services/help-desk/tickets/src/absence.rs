@@ -29,9 +29,12 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 });
 
 impl Edit<'_> {
-    /// Unassigns an active ticket that has lost its assignee.
+    /// Unassigns an active ticket that has lost its assignee. A node that knows less than the one that
+    /// assigned it may lack a new user or member, so there the ticket is only released.
     pub(crate) fn drop_lost_assignee(&mut self) {
-        if self.ticket.is_active() && self.policy.has_lost_assignee(&self.ticket) {
+        let is_informed =
+            self.policy.control.0.revision() >= self.routing.assigned_control_revision;
+        if is_informed && self.ticket.is_active() && self.policy.has_lost_assignee(&self.ticket) {
             let actor = std::mem::replace(&mut self.actor, Actor::system());
             let is_import = self.routing.is_dormant && self.record.imported.is_some();
             self.apply(&TicketChanges {

@@ -268,7 +268,7 @@ async fn cursor_expires_after_the_loss_of_a_cell_and_after_a_recovery() {
     node.cluster.abandoned_cells.lock().push(2);
     assert_eq!(mirror.expiry_cause(&node).await, "cellLost");
     node.cluster.abandoned_cells.lock().clear();
-    node.memory.groups.iter().for_each(|group| group.begin_era(Era::above(1_000_000)));
+    node.memory.groups.iter().for_each(|group| group.begin_era(Era::above(1_000_000), 0));
     assert_eq!(mirror.expiry_cause(&node).await, "restored");
     assert_eq!(Mirror::default().catch_up(&node).await, 0);
 }

@@ -14,11 +14,11 @@ use requests::errors::no_routing_config;
 use requests::limits::PageLimits;
 use requests::normalize;
 use service_kit::{
-    Address, Entity as _, Merged, Order, Returned, Run, Scan, Transaction, check_revision,
-    principal, require,
+    Entity as _, Merged, Order, Returned, Run, Scan, Transaction, check_revision, principal,
+    require,
 };
 use ticket_records::drafts::drafts_prefix;
-use ticket_records::entities::{recipient_key, user_prefix};
+use ticket_records::entities::{owner_key, recipient_key, user_prefix};
 use ticket_records::model::user_of;
 
 use crate::stored::DraftRecord;
@@ -79,11 +79,10 @@ impl Service {
         Ok((writes, saved_wall_ms))
     }
 
-    /// Deletes a cell's drafts that are addressed to a person.
-    pub(crate) async fn erase_drafts_to(&self, cell: u32, person: &Address) -> Result<(), Refusal> {
+    /// Deletes a cell's drafts that have this index key.
+    pub(crate) async fn erase_drafts(&self, cell: u32, key: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let scan = Scan::index_key(DraftRecord::KIND, &recipient_key(&person.customer));
-        let mut pages = store.pages(cell, scan);
+        let mut pages = store.pages(cell, Scan::index_key(DraftRecord::KIND, key));
         while let Some(page) = pages.next_page::<DraftRecord>().await? {
             let mut writes = Transaction::default();
             for found in page {
@@ -131,14 +130,16 @@ async fn save(
             draft.ticket_id = found.value.id();
             ticket = Some(found);
         }
+        // An erasure that has already listed the ticket's parts finds the draft by this key.
+        let customer = ticket.as_ref().map(|found| owner_key(&found.value.ticket().identity()));
         let record = DraftRecord {
             user: user_of(caller),
             draft: Some(draft),
-            recipient_keys: Vec::from_iter(keys.iter().cloned()),
+            recipient_keys: Vec::from_iter(keys.iter().cloned().chain(customer)),
         };
         let (mut writes, saved_wall_ms) =
             service.replace_draft(cell, record, given.saved_wall_ms).await?;
-        // A draft must not outlive a ticket that is being deleted.
+        // No draft may follow the deletion of its ticket.
         if let Some(ticket) = &ticket {
             writes.require_unchanged(ticket);
         }

@@ -1,12 +1,12 @@
 //! Tests of drafts, and of the audience of a reply that a later mail has crossed.
 
 use proto_api::v1::ErrorReason;
-use service_kit::{DataSubject, PersonalData as _};
+use service_kit::{DataSubject, PersonalData as _, Transaction};
 
 use crate::fixture_test::{Fixture, GRACE, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
 use crate::service_test::list;
-use crate::stored::DraftRecord;
+use crate::stored::{DraftRecord, TicketRecord};
 use crate::sync_test::answer;
 use crate::v1::{TicketStatus as Status, *};
 
@@ -89,6 +89,21 @@ async fn drafts_are_erased_with_their_ticket_and_with_a_recipient() {
     fixture.service.erase(&subject(BOB)).await.unwrap();
     assert_eq!(listed(&fixture, "root").await, ["For Ann"]);
     fixture.service.erase(&subject(ANN)).await.unwrap();
+    assert_eq!(fixture.records(1).all::<DraftRecord>().unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn draft_that_is_saved_while_its_ticket_is_being_deleted_is_erased() {
+    let fixture = Fixture::start();
+    let id = ask_with_bob(&fixture).await;
+    // The erasure has listed the ticket's parts before the save, and commits after it.
+    let mut deletion = Transaction::default();
+    deletion.delete::<TicketRecord>(&id);
+    fixture.call("root", saving(&id, "Her card ends in 4242", 0)).await.unwrap();
+    fixture.service.context.store.commit(1, deletion).await.unwrap();
+
+    let ann = DataSubject { identity: address("mail-us", ANN), ..Default::default() };
+    fixture.service.erase(&ann).await.unwrap();
     assert_eq!(fixture.records(1).all::<DraftRecord>().unwrap(), []);
 }
 

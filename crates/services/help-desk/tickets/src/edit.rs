@@ -13,7 +13,7 @@ use service_kit::{
     Event, Headroom, OutboxMessage, Purpose, ReplyWait, Stored, Transaction, locales, not_allowed,
 };
 use ticket_records::check;
-use ticket_records::entities::{customer_key, part_id, parts_prefix};
+use ticket_records::entities::{customer_key, part_id};
 use ticket_records::model::{Policy, label, push_recent, user_of};
 
 use crate::copy::is_service;
@@ -635,12 +635,10 @@ impl<'a> Edit<'a> {
         self.ticket.conversation_sequence = open.sequence;
         self.ticket.live = open.is_live;
         self.ticket.with_bot = open.is_with_bot;
-        let prefix = parts_prefix(&self.ticket.ticket_id);
         let may_be_withheld =
             self.routing.open.iter().any(|open| seems_answered(open, &self.ticket, &self.exchange));
         if has_new_route || may_be_withheld || self.routing.lags(&self.ticket) {
-            let job = Job { id: format!("{prefix}follow"), ..self.job(JobKind::FollowTicket) };
-            self.writes.put(&job);
+            self.writes.put(&Job::follow(&self.ticket.ticket_id, self.policy.now_ms));
         }
         if self.ticket.status() == TicketStatus::Merged && !self.entries.is_empty() {
             self.writes.put(&Job::merge(&self.ticket.ticket_id, self.policy.now_ms));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use platform::WallClock;
@@ -44,6 +45,8 @@ pub(crate) struct Conversation {
 
 pub(crate) struct Engine {
     conversations: Mutex<BTreeMap<String, Conversation>>,
+    /// The number of conversations that were ever opened.
+    opened: AtomicUsize,
     memory: Arc<MemoryStore>,
     clock: Arc<dyn WallClock>,
 }
@@ -63,7 +66,7 @@ fn change(kind: Change, by: api::Author, text: &str) -> Content {
 
 impl Engine {
     pub(crate) fn new(memory: Arc<MemoryStore>, clock: Arc<dyn WallClock>) -> Self {
-        Self { conversations: Mutex::default(), memory, clock }
+        Self { conversations: Mutex::default(), opened: AtomicUsize::new(0), memory, clock }
     }
 
     pub(crate) fn get(&self, id: &str) -> Conversation {
@@ -78,6 +81,11 @@ impl Engine {
 
     pub(crate) fn edit(&self, id: &str, change: impl FnOnce(&mut Conversation)) {
         change(self.conversations.lock().get_mut(id).unwrap());
+    }
+
+    /// Drops a conversation, as the restore of an earlier state does.
+    pub(crate) fn lose(&self, id: &str) {
+        self.conversations.lock().remove(id);
     }
 
     pub(crate) fn emit(&self, id: &str, kind: &str, facts: &[(&str, &str)]) {
@@ -129,7 +137,7 @@ impl Engine {
     }
 
     fn create(&self, cell: u32, request: &api::OpenRequest) -> String {
-        let id = format!("c{cell}-{}", self.conversations.lock().len() + 1);
+        let id = format!("c{cell}-{}", self.opened.fetch_add(1, Ordering::Relaxed) + 1);
         let summary = api::ConversationSummary {
             conversation_id: id.clone(),
             state: State::Queued.into(),

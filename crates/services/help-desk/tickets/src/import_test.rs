@@ -14,10 +14,12 @@ use types::routing_config::QueueStaff;
 
 use crate::engine_test::QUEUE;
 use crate::fixture_test::{Fixture, GRACE, MESSENGER, address};
+use crate::rules_test::{after_days, rule, tagging};
 use crate::stored::{Job, Notification, TicketRecord};
 use crate::sync_test::answer;
 use crate::v1::{
-    MergeTicketsRequest, NewComment, NewMail, ReplyToTicketRequest, TicketSource, TicketStatus,
+    MergeTicketsRequest, NewComment, NewMail, ReplyToTicketRequest, RuleTrigger, TicketSource,
+    TicketStatus,
 };
 
 const ANN: &str = "ann@example.com";
@@ -96,6 +98,23 @@ async fn import_keeps_the_times_causes_nothing_and_adds_nothing_when_repeated() 
     assert_eq!(records.usage_of(Notification::KIND).records, 0);
     assert_eq!(fixture.events("ticket.created"), 0);
     assert!(fixture.sent().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_rule_runs_on_an_import_until_it_changes() {
+    let fixture = Fixture::start();
+    let rules = vec![
+        rule("New", RuleTrigger::Created, &[], tagging("new")),
+        after_days(1, rule("Old", RuleTrigger::Unresolved, &[], tagging("old"))),
+    ];
+    fixture.set_rules(rules).await.unwrap();
+    import(&fixture, thread(&fixture, Status::Open, 10, &["first"])).await;
+    fixture.pass(2 * 24 * 60).await;
+    assert!(fixture.ticket(TICKET).await.tags.is_empty());
+
+    fixture.move_to(TICKET, TicketStatus::Pending).await;
+    fixture.pass(2 * 24 * 60).await;
+    assert_eq!(fixture.ticket(TICKET).await.tags, ["old"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -208,6 +227,10 @@ async fn repeat_does_not_undo_the_work_of_staff() {
     import(&fixture, old).await;
     assert_eq!(fixture.ticket(TICKET).await.status(), TicketStatus::Resolved);
     assert!(fixture.sent().is_empty(), "a customer who has written gets no status notice");
+
+    import(&fixture, thread(&fixture, Status::Open, 0, &["first", "second"])).await;
+    assert_eq!(fixture.texts(TICKET).await, ["first", "second"]);
+    assert_eq!(fixture.ticket(TICKET).await.status(), TicketStatus::Open);
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,9 +54,7 @@ impl Worker for Jobs {
         }
         let gap = FeedGap::before(entry, self.name(), records)?;
         restate::schedule(records, entry, gap, writes)?;
-        if let Some(gap) = gap {
-            rescan::schedule(records, gap.from_wall_ms..gap.to_wall_ms, writes)?;
-        }
+        rescan::schedule(records, entry, gap, writes)?;
         let fact = |name: &str| event_fact(&entry.event, name);
         if fact("synthetic") == "true" {
             return Ok(());

@@ -24,8 +24,8 @@
 //! - The clock: `wait` knows since when the customer waits, and `sla` plans the deadlines.
 //!   `replan` applies a changed configuration to the active tickets.
 //! - Reports: `event_facts` describes a ticket in its events, and `restate` makes up for missing ones.
-//! - Conversations: `sync` copies them into tickets, `rescan` finds those whose events are lost, and
-//!   `follow` makes them follow their tickets. `phone` has the rules for calls.
+//! - Conversations: `sync` copies them into tickets, and `follow` makes them follow their tickets.
+//!   `rescan` finds what a full feed or a restore has left undone. `phone` has the rules for calls.
 //! - Assignees: `owner` changes them, and `absence` limits how long a customer waits for one.
 //!   `followers` notifies the other staff who want to know.
 //! - Moving: `import` writes another help desk's history, without an edit. `export` reads it.
@@ -124,6 +124,8 @@ mod replica;
 mod reply_address;
 mod rescan;
 mod restate;
+#[cfg(test)]
+mod restore_test;
 mod rules;
 #[cfg(test)]
 mod rules_test;

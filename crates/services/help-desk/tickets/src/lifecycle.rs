@@ -2,6 +2,7 @@
 //! its export and erasure.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use mutants::mutant;
 use proto_api::v1::Refusal;
@@ -21,8 +22,8 @@ use ticket_records::model::label;
 use crate::edit::{Actor, Edit};
 use crate::sla::plan_import;
 use crate::stored::{
-    DraftRecord, EntryRecord, EnvelopeRecord, Followers, LatestTicket, MergeCursor, Notification,
-    Payouts, ReplyAddress, TicketRecord,
+    DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
+    Notification, Payouts, ReplyAddress, TicketRecord,
 };
 use crate::v1::Mailbox;
 use crate::{Service, Shared, event_facts};
@@ -128,12 +129,20 @@ impl Service {
     ) -> Result<(), Refusal> {
         let store = &self.context.store;
         let id = found.value.id();
+        let mut orphans = Vec::new();
+        if is_erased && found.value.ticket().awaits_reply {
+            orphans = self.merged_from_others(cell, &id).await?;
+        }
         let mut writes = Transaction::default();
         self.delete_parts::<Followers>(cell, found, &mut writes).await?;
         self.delete_parts::<DraftRecord>(cell, found, &mut writes).await?;
-        self.delete_parts::<MergeCursor>(cell, found, &mut writes).await?;
         self.delete_parts::<Notification>(cell, found, &mut writes).await?;
         self.delete_parts::<EntryRecord>(cell, found, &mut writes).await?;
+        self.delete_parts::<MergeCursor>(cell, found, &mut writes).await?;
+        // Their senders still wait. The job reopens a merged ticket that leads to no ticket.
+        for orphan in &orphans {
+            writes.put(&Job::merge(orphan, self.context.now_ms())).use_reserve();
+        }
         let key = customer_key(&found.value.ticket().identity());
         let latest = store.get::<LatestTicket>(cell, &key).await?;
         if let Some(latest) = latest.filter(|latest| latest.value.ticket_id == id) {
@@ -183,6 +192,15 @@ impl Service {
             for found in copies.iter().filter(|found| found.value.ticket_id == id) {
                 writes.delete::<EntryRecord>(&found.value.id());
             }
+            let excerpts = Vec::from_iter(copies.iter().map(|found| found.value.entry().excerpt()));
+            let mut pages = store.pages(cell, parts::<EntryRecord>(&id));
+            while let Some(page) = pages.next_page::<EntryRecord>().await? {
+                for other in &page {
+                    if let Some(changed) = other.value.without_preview(&excerpts) {
+                        writes.update(other, &changed);
+                    }
+                }
+            }
             // The search index reads a ticket's entries again only if its record changes.
             if let Some(ticket) = store.get::<TicketRecord>(cell, &id).await? {
                 let mut record = ticket.value.clone();
@@ -191,7 +209,7 @@ impl Service {
                 }
                 record.ticket.get_or_insert_default().redactions += 1;
                 let preview = &mut record.ticket.get_or_insert_default().preview;
-                if copies.iter().any(|found| found.value.entry().excerpt() == *preview) {
+                if excerpts.contains(preview) {
                     preview.clear();
                 }
                 writes.update(&ticket, &record).use_reserve();
@@ -249,7 +267,7 @@ impl Service {
             let mut pages = store.pages(cell, parts::<EntryRecord>(id));
             while let Some(page) = pages.next_page::<EntryRecord>().await? {
                 for content in page {
-                    if without_recipient(&content.value, address) != content.value {
+                    if content.value.without_recipient(address) != content.value {
                         self.forget_in_ticket(cell, id, address, Some(&content)).await?;
                     }
                 }
@@ -273,17 +291,11 @@ impl Service {
         };
         let mut record = found.value.clone();
         if let Some(thread) = &mut record.mail {
-            thread.participants.retain(|other| other != address);
-            thread.third_parties.retain(|other| other != address);
-            thread.merged_senders.retain(|other| other != address);
-            if thread.reply_to == address {
-                // The customer's own address stands for an unknown author.
-                thread.set_reply_to(found.value.ticket().customer.clone());
-            }
+            thread.forget(address, &found.value.ticket().customer);
         }
         let mut writes = Transaction::default();
         if let Some(content) = content {
-            writes.update(content, &without_recipient(&content.value, address));
+            writes.update(content, &content.value.without_recipient(address));
             record.ticket.get_or_insert_default().redactions += 1;
         }
         writes.update(&found, &record).use_reserve();
@@ -307,10 +319,7 @@ impl Service {
                 for other in page.iter().filter(|other| other.value.id() != mail.id()) {
                     let used = other.value.file_ids();
                     file_ids.retain(|id| !used.contains(*id));
-                    let undo = other.value.undo.as_ref();
-                    if undo.is_some_and(|undo| !excerpt.is_empty() && undo.preview == excerpt) {
-                        let mut changed = other.value.clone();
-                        changed.undo.get_or_insert_default().preview.clear();
+                    if let Some(changed) = other.value.without_preview(slice::from_ref(&excerpt)) {
                         writes.update(other, &changed);
                     }
                 }
@@ -341,20 +350,6 @@ impl Service {
             }
         })
     }
-}
-
-/// Returns an entry whose mail names `address` neither as a recipient nor for replies.
-fn without_recipient(content: &EntryRecord, address: &str) -> EntryRecord {
-    let mut changed = content.clone();
-    if let Some(mail) = changed.entry.as_mut().and_then(|entry| entry.mail.as_mut()) {
-        for recipients in [&mut mail.to, &mut mail.cc, &mut mail.bcc] {
-            recipients.retain(|mailbox| mailbox.address != address);
-        }
-        if mail.reply_to.as_ref().is_some_and(|mailbox| mailbox.address == address) {
-            mail.reply_to = None;
-        }
-    }
-    changed
 }
 
 fn entry_json(content: &EntryRecord) -> Value {
@@ -470,7 +465,8 @@ impl PersonalData for Service {
         // This comes last, because a merged ticket that exists can still be copied.
         for cell in store.cells() {
             self.erase_copies(cell, subject).await?;
-            self.erase_drafts_to(cell, &subject.identity).await?;
+            self.erase_drafts(cell, &owner_key(&subject.identity)).await?;
+            self.erase_drafts(cell, &recipient_key(&subject.identity.customer)).await?;
             let mails = self.participant_mails(cell, subject).await?;
             self.forget_address(cell, &subject.identity, &mails).await?;
             for mail in &mails {

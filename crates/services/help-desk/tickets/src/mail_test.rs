@@ -288,6 +288,10 @@ async fn forward_and_its_answer_stay_hidden_from_the_customer() {
     let found = fixture.read("root", &id).await.unwrap();
     assert!(found.entries.iter().any(|entry| entry.text == "secret" && !entry.public));
     assert_eq!(found.ticket.unwrap().status(), Status::Open);
+    let admin = Principal { role: Role::Admin.into(), ..Principal::default() };
+    let for_model = service_kit::Dialogues::latest(&*fixture.service, &id, &admin).await.unwrap();
+    let texts = Vec::from_iter(for_model.messages.into_values().map(|message| message.text));
+    assert!(texts[0] == "one" && !texts.concat().contains("secret"), "{texts:?}");
     for (recipient, quoted) in [(COURIER, "secret"), (ANN, "one")] {
         let request = ReplyToTicketRequest { mail: to(&[recipient]), ..answer(&id, Status::Open) };
         fixture.call(GRACE, request).await.unwrap();

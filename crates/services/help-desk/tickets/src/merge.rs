@@ -15,13 +15,13 @@ use service_kit::{
     CustomerAccess, Entity as _, Order, Purpose, Scan, Stored, locales, not_allowed, principal,
     require, retry_on_conflict,
 };
-use ticket_records::entities::{Dimension, entries_from, parts_prefix};
+use ticket_records::entities::{Dimension, entries_from, parts, parts_prefix};
 use ticket_records::model::{Policy, label, push_recent};
-use ticket_records::start::{DEFAULT_SUBJECT, subject_of};
+use ticket_records::start::{DEFAULT_SUBJECT, split_record, subject_of};
 
 use crate::edit::{Actor, Edit};
 use crate::link::REDIRECTS_MAX;
-use crate::stored::{EntryRecord, MergeCursor, Owner, RoutingState, TicketRecord};
+use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketStatus,
@@ -276,6 +276,23 @@ impl Service {
         Ok(false)
     }
 
+    /// Returns the IDs of the tickets of other senders that were merged into this one.
+    pub(crate) async fn merged_from_others(
+        &self,
+        cell: u32,
+        id: &str,
+    ) -> Result<Vec<String>, Refusal> {
+        let scan = parts::<MergeCursor>(id);
+        let mut ids = Vec::new();
+        for cursor in self.context.store.scan_values::<MergeCursor>(cell, scan).await? {
+            let source = self.find(cursor.id.trim_start_matches(&parts_prefix(id))).await?;
+            if let Some((_, source)) = source.filter(|(_, source)| !source.value.redirects) {
+                ids.push(source.value.id());
+            }
+        }
+        Ok(ids)
+    }
+
     /// Copies the entries of a merged ticket that the remaining one lacks.
     pub(crate) async fn copy_merged(&self, id: &str) -> Result<(), Refusal> {
         retry_on_conflict!({
@@ -408,36 +425,6 @@ async fn merge(
         return Ok(v1::MergeTicketsResponse { ticket: target.value.ticket });
     }
     Ok(v1::MergeTicketsResponse { ticket: Some(merged) })
-}
-
-/// Returns the record of a ticket that is split off `source`.
-fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> TicketRecord {
-    let old = source.ticket().clone();
-    let ticket = Ticket {
-        ticket_id,
-        subject,
-        account: old.account,
-        customer: old.customer,
-        customer_name: old.customer_name,
-        customer_level: old.customer_level,
-        customer_tags: old.customer_tags,
-        language: old.language,
-        queue: old.queue,
-        site: old.site,
-        source: old.source,
-        channel: old.channel,
-        channel_name: old.channel_name,
-        reach: old.reach,
-        reply_email: old.reply_email,
-        ..Ticket::default()
-    };
-    TicketRecord {
-        ticket: Some(ticket),
-        routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
-        shows_customer: source.shows_customer,
-        staff_creator: source.staff_creator.clone(),
-        ..TicketRecord::default()
-    }
 }
 
 async fn split(

@@ -1,11 +1,14 @@
 //! Tests of merges and splits.
 
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Priority};
-use service_kit::{CustomerAccess, DataSubject, Delivery, PersonalData as _, Tickets as _};
+use service_kit::{
+    CustomerAccess, DataSubject, Delivery, PersonalData as _, Tickets as _, Transaction,
+};
 
 use crate::fixture_test::{Fixture, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
 use crate::service_test::{changes, comment};
+use crate::stored::{EntryRecord, TicketRecord};
 use crate::sync_test::{answer, ask};
 use crate::v1::{TicketStatus as Status, *};
 
@@ -26,7 +29,7 @@ async fn submit(fixture: &Fixture, user: &str, text: &str) -> String {
     deliver(fixture, FORM, &format!("mail:{text}"), envelope).await
 }
 
-async fn merge(fixture: &Fixture, id: &str, into: &str) -> Result<(), ErrorReason> {
+pub(crate) async fn merge(fixture: &Fixture, id: &str, into: &str) -> Result<(), ErrorReason> {
     let request = MergeTicketsRequest {
         ticket_id: id.to_owned(),
         into_ticket_id: into.to_owned(),
@@ -265,6 +268,33 @@ async fn second_sender_is_notified_unless_staff_choose_to_copy_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn other_sender_who_still_waits_gets_their_ticket_back_when_the_remaining_one_is_erased() {
+    for (copy_sender, is_answered) in [(true, false), (true, true), (false, false)] {
+        let fixture = Fixture::start();
+        let kept = write(&fixture, ANN, "mail:a", "one").await;
+        let merged = write(&fixture, BOB, "mail:b", "two").await;
+        let request = MergeTicketsRequest {
+            ticket_id: merged.clone(),
+            into_ticket_id: kept.clone(),
+            copy_sender,
+            ..Default::default()
+        };
+        fixture.call("root", request).await.unwrap();
+        fixture.pass(1).await;
+        if is_answered {
+            reply_with(&fixture, &kept, None).await;
+        }
+
+        let ann = DataSubject { identity: address("mail-us", ANN), ..Default::default() };
+        fixture.service.erase(&ann).await.unwrap();
+        fixture.pass(1).await;
+        let ticket = fixture.ticket(&merged).await;
+        assert_eq!(ticket.status(), if is_answered { Status::Merged } else { Status::Open });
+        assert_eq!(ticket.conversation_id.is_empty(), is_answered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn copied_sender_receives_replies_without_history_until_they_are_erased() {
     let fixture = Fixture::start();
     let kept = write(&fixture, ANN, "mail:a", "one").await;
@@ -282,6 +312,31 @@ async fn copied_sender_receives_replies_without_history_until_they_are_erased() 
     let bob = DataSubject { identity: address("mail-us", BOB), ..Default::default() };
     fixture.service.erase(&bob).await.unwrap();
     assert!(reply_with(&fixture, &kept, None).await.cc.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn erased_copy_does_not_stay_in_a_reply_as_the_earlier_preview() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, BOB, "mail:b", "two").await;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    // A message that crosses a merge becomes the preview of the remaining ticket.
+    let store = &fixture.service.context.store;
+    let mut record = store.existing::<TicketRecord>(1, &kept).await.unwrap().value;
+    "two".clone_into(&mut record.ticket.get_or_insert_default().preview);
+    let mut writes = Transaction::default();
+    writes.put(&record);
+    store.commit(1, writes).await.unwrap();
+    reply_with(&fixture, &kept, None).await;
+    let previews = || {
+        let entries = fixture.records(1).all::<EntryRecord>().unwrap();
+        Vec::from_iter(entries.into_iter().filter_map(|entry| Some(entry.value.undo?.preview)))
+    };
+    assert!(previews().contains(&"two".to_owned()));
+
+    let bob = DataSubject { identity: address("mail-us", BOB), ..Default::default() };
+    fixture.service.erase(&bob).await.unwrap();
+    assert!(!previews().contains(&"two".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -39,6 +39,7 @@ impl Edit<'_> {
     fn set_assignee(&mut self, name: String, display_name: String) {
         let now_ms = self.policy.now_ms;
         self.routing.assigned_wall_ms = now_ms;
+        self.routing.assigned_control_revision = self.policy.control.0.revision();
         self.routing.claimed_wall_ms = if name == self.actor.user { now_ms } else { 0 };
         self.routing.is_dormant &= !name.is_empty() || self.ticket.assignee.is_empty();
         self.ticket.released = false;

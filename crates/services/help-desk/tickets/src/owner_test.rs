@@ -160,6 +160,31 @@ async fn absence_releases_at_once_and_lost_membership_unassigns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leader_that_lags_behind_an_assignment_releases_the_ticket_and_keeps_its_assignee() {
+    let fixture = Fixture::start();
+    let id = receive_mail(&fixture, "one").await;
+    let control = &fixture.memory.groups[0];
+    let lagging = control.capture();
+    for _ in 0..10 {
+        control.append_event(service_kit::Event::default(), 0);
+    }
+    fixture.call(GRACE, take(&id)).await.unwrap();
+    let current = control.capture();
+    // As far as this leader knows, Grace is not a member.
+    control.roll_back(lagging);
+    fixture.set_queue_staff(QUEUE, QueueStaff { private: true, ..QueueStaff::default() });
+    fixture.pass(0).await;
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!(ticket.assignee, GRACE);
+    assert!(ticket.released);
+
+    control.roll_back(current);
+    fixture.set_queue_staff(QUEUE, QueueStaff { private: true, ..members(&[FELIX]) });
+    fixture.pass(0).await;
+    assert_eq!(fixture.ticket(&id).await.assignee, "");
+}
+
+#[tokio::test(start_paused = true)]
 async fn move_to_the_queue_of_other_agents_hands_the_ticket_over() {
     for (member, named, expected) in
         [(FELIX, None, ""), (GRACE, None, GRACE), (FELIX, Some(GRACE), GRACE)]

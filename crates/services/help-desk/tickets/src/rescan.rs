@@ -1,35 +1,50 @@
-//! Schedules Sync for the conversations whose events were dropped from a full feed.
+//! Finds the work that a cell has missed, because its feed was full or it was restored.
 //!
 //! A rescan lists the cell's open conversations, and then those that ended during the gap, whether
 //! or not they are archived. Sync ignores what it has copied, so waking too many does no harm.
+//!
+//! After a restore or a recovery, the gap is the period in which the cells differ. The rescan then
+//! first lists the tickets, and repeats the jobs whose results another cell may lack.
 
 use proto_api::v1::{ConversationSummary, ListConversationsRequest, Refusal, SearchArchiveRequest};
 use records::Record;
 use requests::errors::read_timed_out;
 use service_kit::{
-    Entity as _, MINUTE_MS, Snapshot, Stored, Timer, Transaction, group_name, locate_conversation,
+    Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, RESTORED_EVENT, Scan, Snapshot, Stored,
+    Timer, Transaction, group_name, locate_conversation,
 };
 use ticket_records::entities::SINGLETON_ID;
 
 use crate::Shared;
-use crate::stored::{Rescan, SyncTask};
+use crate::stored::{Rescan, SyncTask, TicketRecord};
 
 const PAGE_SIZE: u32 = 250;
+/// The tickets that one step reads. Three jobs for each fit one transaction.
+const TICKETS_PER_STEP: u32 = 500;
 /// How far the clocks of a cell's leaders may differ.
 const MARGIN_MS: u64 = 5 * MINUTE_MS;
 
-/// Starts a rescan for the events between two times, which includes an unfinished one.
+/// Starts a rescan if an event follows a gap or announces a restore. It includes an unfinished one.
 pub(crate) fn schedule(
     records: &Snapshot,
-    gap_ms: std::ops::Range<u64>,
+    entry: &FeedEvent,
+    gap: Option<FeedGap>,
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
-    let unfinished = records.get::<Rescan>(SINGLETON_ID)?;
-    let earlier_ms = unfinished.map_or(u64::MAX, |rescan| rescan.value.from_wall_ms);
+    let restored_ms = (entry.event.kind == RESTORED_EVENT).then(|| records.cells_differ_since_ms());
+    let gap_ms = gap.map(|gap| gap.from_wall_ms.saturating_sub(MARGIN_MS));
+    let Some(from_ms) = restored_ms.into_iter().chain(gap_ms).min() else {
+        return Ok(());
+    };
+    let unfinished = writes.latest::<Rescan>(records, SINGLETON_ID)?;
+    let earlier_ms = unfinished.as_ref().map_or(u64::MAX, |rescan| rescan.from_wall_ms);
+    let earlier_tickets_ms = unfinished.and_then(|rescan| rescan.tickets_since_wall_ms);
     writes.overwrite(&Rescan {
         due_wall_ms: 1,
-        from_wall_ms: gap_ms.start.saturating_sub(MARGIN_MS).min(earlier_ms),
-        to_wall_ms: gap_ms.end + MARGIN_MS,
+        from_wall_ms: from_ms.min(earlier_ms),
+        // The clock of a restored cluster can be behind its data.
+        to_wall_ms: entry.wall_ms.max(from_ms + MARGIN_MS) + MARGIN_MS,
+        tickets_since_wall_ms: restored_ms.into_iter().chain(earlier_tickets_ms).min(),
         ..Rescan::default()
     });
     Ok(())
@@ -39,6 +54,30 @@ pub(crate) fn schedule(
 pub(crate) struct Rescanner(pub(crate) Shared);
 
 impl Rescanner {
+    /// Repeats the jobs of a page of tickets.
+    async fn repeat_jobs(
+        &self,
+        cell: u32,
+        due: &Stored<Rescan>,
+        since_wall_ms: u64,
+    ) -> Result<(), Refusal> {
+        let store = &self.0.context.store;
+        let all = Scan::prefix(TicketRecord::KIND, Order::Id, "");
+        let scan = Scan { cursor: due.value.page_token.clone(), limit: TICKETS_PER_STEP, ..all };
+        let page = store.scan::<TicketRecord>(cell, scan).await?;
+        let policy = self.0.policy()?;
+        let mut writes = Transaction::default();
+        for found in &page.items {
+            for job in found.value.jobs_after_restore(cell, &policy, since_wall_ms) {
+                writes.put(&job);
+            }
+        }
+        let page_token = page.next_cursor;
+        let tickets_since_wall_ms = (!page_token.is_empty()).then_some(since_wall_ms);
+        writes.update(due, &Rescan { page_token, tickets_since_wall_ms, ..due.value.clone() });
+        store.commit(cell, writes).await.map(drop)
+    }
+
     /// Returns a page that lacks none of this cell's conversations, and the next page's token.
     async fn page(
         &self,
@@ -82,6 +121,9 @@ impl Timer for Rescanner {
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Rescan>::decode(due)?;
+        if let Some(since_wall_ms) = due.value.tickets_since_wall_ms {
+            return self.repeat_jobs(cell, &due, since_wall_ms).await;
+        }
         let (conversations, page_token) = self.page(cell, &due.value).await?;
         let now_ms = self.0.context.now_ms().max(1);
         let mut writes = Transaction::default();

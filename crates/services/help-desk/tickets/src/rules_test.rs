@@ -2,7 +2,7 @@
 
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal, Priority, Role};
-use service_kit::{CONTROL_GROUP, Delivery, Purpose, Tickets as _, Transaction};
+use service_kit::{CONTROL_GROUP, Delivery, Purpose, SenderRisk, Tickets as _, Transaction};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER};
 use crate::mail_test::{ANN, deliver, mail};
@@ -99,6 +99,24 @@ async fn conditions_examine_text_sender_hours_and_level_regardless_of_case() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rules_run_from_top_to_bottom_and_not_on_a_problem() {
+    let fixture = Fixture::start();
+    let setting = |priority: Priority| {
+        rule(priority.as_str_name(), Trigger::Created, &[], |actions| {
+            actions.changes = changes(|changes| changes.set_priority(priority));
+        })
+    };
+    fixture.set_rules(vec![setting(Priority::High), setting(Priority::Low)]).await.unwrap();
+    let id = fixture.create(|_| {}).await;
+    assert_eq!(fixture.ticket(&id).await.priority(), Priority::Low);
+
+    let subject = "Outage".to_owned();
+    let request = CreateTicketRequest { subject, problem: true, ..Default::default() };
+    let problem = fixture.call("root", request).await.unwrap().ticket.unwrap();
+    assert_ne!(problem.priority(), Priority::Low);
+}
+
+#[tokio::test(start_paused = true)]
 async fn ticket_waits_for_the_crm_only_if_an_enabled_rule_or_an_sla_needs_the_answer() {
     let fixture = Fixture::start();
     let waits = || fixture.service.policy().unwrap().depends_on_level_or_tags();
@@ -145,9 +163,12 @@ async fn automatic_reply_is_no_response_is_not_repeated_and_never_answers_a_robo
     assert_eq!(ticket.sla.unwrap().first_response.unwrap().state(), SlaState::Running);
 
     let bulk = mail(ANN, "news", |mail| mail.is_bulk = true);
-    let id = deliver(&fixture, ANN, "mail:b", bulk).await;
-    assert_eq!(fixture.outcomes(&id).await, [RuleOutcome::ReplySkipped]);
-    assert!(fixture.sent().iter().all(|message| message.thread != id));
+    let forged = mail(ANN, "forged", |mail| mail.sender_risk = Some(SenderRisk::FailedChecks));
+    for (key, envelope) in [("mail:b", bulk), ("mail:c", forged)] {
+        let id = deliver(&fixture, ANN, key, envelope).await;
+        assert_eq!(fixture.outcomes(&id).await, [RuleOutcome::ReplySkipped], "{key}");
+        assert!(fixture.sent().iter().all(|message| message.thread != id), "{key}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -380,6 +401,7 @@ async fn macro_answers_in_the_callers_name_once_and_leaves_an_unseen_message_ope
         ["one", "Thanks", format!("Refunded {mailed}").as_str()]
     );
     assert_eq!(fixture.outcomes(&mailed).await, [RuleOutcome::Notified]);
+    assert_eq!(fixture.wait_states(&mailed), [service_kit::WaitState::Answered]);
     let offered = fixture.call("root", ListMacrosRequest { ticket_id: taken }).await.unwrap();
     assert!(offered.macros.is_empty());
 }

@@ -392,6 +392,24 @@ async fn dialogue_has_the_messages_without_the_notes_and_needs_access() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn event_of_an_update_names_the_fields_without_their_values() {
+    let fixture = Fixture::start();
+    let id = fixture.create(|_| {}).await;
+    let updated = fixture.update(&id, |request| {
+        request.changes = changes(|changes| {
+            changes.subject = Some("typed subject".to_owned());
+            changes.add_tags = list(&["typed-tag"]);
+        });
+        request.comment = comment("typed note", false);
+    });
+    updated.await.unwrap();
+    let records = fixture.records(1);
+    let found = records.0.events_after(0).find(|stored| stored.event.kind == "ticket.updated");
+    let facts = format!("{:?}", found.unwrap().event.data);
+    assert!(facts.contains("subject") && !facts.contains("typed"), "{facts}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn problem_resolves_its_tickets_in_all_cells_despite_an_outage() {
     let fixture = Fixture::start();
     let problem = fixture
@@ -628,6 +646,18 @@ async fn retention_and_erasure_leave_nothing_behind() {
     assert!(fixture.service.export(&subject).await.unwrap()[0].1.to_string().contains("diary"));
     fixture.service.erase(&subject).await.unwrap();
     assert_eq!(left(), [0; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_spares_a_reopened_ticket() {
+    let fixture = Fixture::start();
+    let periods = service_kit::Retention { ticket_days: 1, ..Default::default() };
+    service_kit::testing::set_retention(&fixture.service.context.store, &periods).await;
+    let id = fixture.create(|_| {}).await;
+    fixture.move_to(&id, Status::Resolved).await;
+    fixture.move_to(&id, Status::Open).await;
+    fixture.pass(30 * DAY).await;
+    fixture.read("root", &id).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

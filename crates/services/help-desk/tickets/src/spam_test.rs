@@ -90,6 +90,11 @@ async fn cleanup_covers_a_network_and_the_undo_restores_it() {
     assert!(fixture.ticket(&ids[1]).await.spam && !fixture.ticket(&ids[2]).await.spam);
     let neighbor = visitor_at(&fixture, "2001:db8:0:1::3");
     assert!(!is_admitted(&fixture, &neighbor));
+    let context = &fixture.service.context;
+    let blocked_ip = Some("2001:db8:0:1::3".parse().unwrap());
+    let traveler = address(WEB, &visitor_at(&fixture, "192.0.2.1"));
+    assert!(context.admit_visitor(&traveler, false, blocked_ip).is_err());
+    assert!(context.admit_visitor(&address(WEB, "ann"), true, blocked_ip).is_ok());
     let view = ListTicketsRequest { view_id: "spam".to_owned(), ..Default::default() };
     assert_eq!(fixture.call("sam", view).await.unwrap().tickets.len(), 2);
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use service_kit::is_east_asian;
-use text::{fold, simplified};
+use text::{fold, is_east_asian, simplified};
 
 const FILES: [&str; 12] = [
     include_str!("../phrases/ar.txt"),

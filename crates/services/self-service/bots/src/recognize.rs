@@ -5,7 +5,8 @@
 
 use std::cmp::Reverse;
 
-use service_kit::{ArticleMatch, is_east_asian};
+use service_kit::ArticleMatch;
+use text::is_east_asian;
 
 use crate::intent::{self, Intent};
 use crate::phrases;

@@ -32,10 +32,20 @@ impl MemoryGroup {
         self.revision.send_replace(records.revision());
     }
 
-    /// Begins an era, as a recovery does.
-    pub fn begin_era(&self, era: crate::Era) {
+    /// Returns the group's state, as a backup captures it.
+    pub fn capture(&self) -> records::Records {
+        self.records.lock().clone()
+    }
+
+    /// Returns to a captured state, without waking those who watch the group.
+    pub fn roll_back(&self, captured: records::Records) {
+        *self.records.lock() = captured;
+    }
+
+    /// Begins an era, as a restore does that has kept every group's writes until `until_ms`.
+    pub fn begin_era(&self, era: crate::Era, until_ms: u64) {
         let mut records = self.records.lock();
-        records.begin_era(era, "cluster", 0);
+        records.begin_era(era, "cluster", 0, until_ms);
         self.revision.send_replace(records.revision());
     }
 

@@ -176,6 +176,9 @@ async fn skill_is_raised_only_when_a_supervisor_confirms() {
     let id = assigned.assignment.unwrap().training_id;
     assert_eq!(fixture.complete(ANNA, &id).await, Err(ErrorReason::NotFound));
     assert_eq!(fixture.complete(LI, &id).await, Ok(TrainingState::AwaitingConfirmation));
+    let promoted = Principal { agent: LI.to_owned(), ..STAFF.principal("sue") };
+    let own = v1::CompleteTrainingRequest { training_id: id.clone(), ..Default::default() };
+    fixture.try_as(promoted, own).await.unwrap();
     assert_eq!(fixture.record(LI), None);
     assert_eq!(fixture.complete("sue", &id).await, Ok(TrainingState::Completed));
     assert_eq!(fixture.record(LI).unwrap().skills[0].level, 3);

@@ -263,6 +263,22 @@ async fn after_the_deadline_an_agent_can_only_acknowledge() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn draft_is_hidden_and_a_submission_and_an_acknowledgment_are_final() {
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
+    let mut draft = scoring(ID, 1, No);
+    draft.draft = true;
+    fixture.call("sue", draft).await.unwrap();
+    assert_eq!(fixture.get("ada", ID).await, Err(ErrorReason::NotFound));
+
+    fixture.call("sue", scoring(ID, 2, No)).await.unwrap();
+    assert_eq!(fixture.refusal("sue", scoring(ID, 3, Yes)).await, ErrorReason::NotAllowed);
+
+    fixture.call("ada", response(None)).await.unwrap();
+    assert_eq!(fixture.refusal("ada", response(Some("Unfair"))).await, ErrorReason::NotAllowed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn review_and_transcript_reach_only_its_agent_and_supervisors_within_their_limits() {
     let fixture = Fixture::start();
     fixture.create(ID, false).await.unwrap();

@@ -64,6 +64,12 @@ fn urgent_and_requeued_conversations_are_offered_at_once() {
     let urgent = pair.east.open("ann");
     assert_eq!(pair.east.offered_to(urgent).as_deref(), Some("ana"));
 
+    let mut pair = balanced_with(|config| {
+        config.queues.get_mut(&queue("sales")).unwrap().simultaneous_offers = 2;
+    });
+    let shared = pair.east.open("ann");
+    assert_eq!(pair.east.offered_to(shared).as_deref(), Some("ana"));
+
     let mut pair = balanced_with(|_| {});
     let id = pair.east.open("ann");
     match_locally(&mut pair, id);

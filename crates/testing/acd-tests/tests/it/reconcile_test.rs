@@ -2,7 +2,7 @@
 //! lost part of its log.
 
 use super::cross_cell_random_test::{CrossCellRun, run_cases};
-use super::pair::{CellPair, WEST};
+use super::pair::{CellPair, WEST, to_remote_agent};
 use acd::conversation::Phase;
 use acd::refusal::Refusal;
 use acd::testing::*;
@@ -74,6 +74,27 @@ fn offer_is_rescinded_without_a_miss_when_agents_cell_is_unreachable() {
 }
 
 #[test]
+fn personal_queue_is_released_after_lost_timeout_when_agents_cell_is_unreachable() {
+    let mut pair = CellPair::new();
+    pair.west.log_in("ana");
+    pair.west.not_ready("ana");
+    pair.east.log_in("ben");
+    let id = pair.east.open_and_accept("ann");
+    let by = pair.east.owner_actor(id);
+    pair.east.transfer(id, by, to_remote_agent("ana", true)).unwrap();
+    pair.request_agent_or_queue(id, true).unwrap();
+    pair.exchange();
+    assert!(pair.east.state().waits_for_agents_of(WEST));
+    pair.west_unreachable_for(59_999);
+    assert_eq!(pair.east.offered_to(id), None);
+
+    pair.west_unreachable_for(60_000);
+    assert_eq!(pair.east.offered_to(id).as_deref(), Some("ben"));
+    pair.exchange();
+    assert!(pair.is_quiescent());
+}
+
+#[test]
 fn held_work_resumes_when_unreachable_cell_returns() {
     let mut pair = CellPair::with(|config| {
         for queue in config.queues.values_mut() {
@@ -111,7 +132,7 @@ fn on_hold(mut pair: CellPair, answered: bool) -> (CellPair, ConversationId) {
 fn held_conversation_awaiting_reply_is_requeued_when_agents_cell_is_unreachable() {
     let (mut pair, id) = on_hold(CellPair::with(relax_first_reply), false);
     let state = pair.east.state();
-    assert!(state.shared_work_with(WEST).is_empty() && state.polls_agents_of(WEST));
+    assert!(state.shared_work_with(WEST).is_empty() && state.waits_for_agents_of(WEST));
     pair.west_unreachable_for(59_999);
     assert!(matches!(pair.east.phase(id), Phase::OnHold(_)));
     pair.west_unreachable_for(60_000);

@@ -245,6 +245,8 @@ fn absent_assignee_of_another_cell_costs_no_entries_and_can_pick_on_return() {
     let due = pair.east.state().pending_cross_cell_messages(now);
     let [CrossCellMessage::Reserve(request)] = &due[..] else { panic!("{due:?}") };
     assert_eq!(pair.west.state().existing_reply(request, now), Some(ReservationReply::Queued));
+    let commands = pair.east.state().commands_for_unreachable_cell(WEST, now, now.plus_ms(DAY_MS));
+    assert!(commands.is_empty(), "only the ticket ends the wait: {commands:?}");
     pair.west.log_in("ben");
     pair.west.not_ready("ben");
     pick(&mut pair.east, id, "ben", Some(WEST)).unwrap();

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use client::Client;
-use futures::future::{join3, join4};
+use futures::future::{join, join3, join4};
 
 use super::{
     VISITOR_ACCOUNT, routing, seed_bots, seed_channels, seed_inbox, seed_knowledge, seed_names,
-    seed_surveys, seed_tickets, seed_voice,
+    seed_quality, seed_surveys, seed_tickets, seed_voice,
 };
 
 const COMPANY: &str = "Meridian Travel";
@@ -105,6 +105,31 @@ pub async fn prepare(admin: &Client, backup_dir: &Path, shop_url: Option<&str>) 
             return false;
         }
     }
+    // The chats end before the inbox's samples, in which Mia and Noah reply without a session.
+    let (chats, ()) =
+        join(Box::pin(seed_quality::play_chats(admin)), Box::pin(store_samples(admin, shop_url)))
+            .await;
+    let (inbox, reviews) = join(seed_inbox::store(admin), Box::pin(review(admin, chats))).await;
+    let results = [
+        inbox.context("cannot fill the inbox with samples"),
+        reviews.context("cannot store the sample reviews and surveys"),
+        seed_voice::store(admin).await.context("cannot store the sample phone line"),
+        start_backup(admin, backup_dir).await.context("cannot start the sample backup"),
+    ];
+    results.into_iter().filter_map(Result::err).for_each(warn);
+    true
+}
+
+/// Stores the reviews and the surveys of the sample chats, if those were played.
+async fn review(admin: &Client, chats: anyhow::Result<[String; 4]>) -> anyhow::Result<()> {
+    let chats = chats?;
+    // This resolves the chats' tickets, and must not find the follow-up of a bad rating.
+    seed_quality::store(admin, chats.clone()).await?;
+    seed_surveys::store(admin, chats).await
+}
+
+/// Stores the settings, and the samples that need no conversation. Failures are only reported.
+async fn store_samples(admin: &Client, shop_url: Option<&str>) {
     if let Err(error) = seed_names::store(admin).await {
         warn(error.context("cannot store the sample names"));
     }
@@ -125,19 +150,15 @@ pub async fn prepare(admin: &Client, backup_dir: &Path, shop_url: Option<&str>) 
     )
     .await;
     let results = [
-        seed_inbox::store(admin).await.context("cannot fill the inbox with samples"),
-        seed_voice::store(admin).await.context("cannot store the sample phone line"),
         articles.context("cannot store the sample articles"),
         tickets.context("cannot store the sample tickets"),
         bot.context("cannot set up the sample bot"),
         replies.context("cannot store the sample canned replies"),
         tags.context("cannot store the sample tags"),
         messages.context("cannot post the sample team messages"),
-        start_backup(admin, backup_dir).await.context("cannot start the sample backup"),
     ];
     failures.extend(results.into_iter().filter_map(Result::err));
     failures.into_iter().for_each(warn);
-    true
 }
 
 fn warn(error: anyhow::Error) {
@@ -164,10 +185,6 @@ pub async fn store_workforce(addresses: Vec<String>, export_dir: PathBuf) {
             warn(error.context(format!("cannot store the sample {what}")));
         }
     };
-    match super::seed_quality::store(admin).await {
-        Ok(chats) => report("surveys", seed_surveys::store(admin, chats).await),
-        Err(error) => report("reviews", Err(error)),
-    }
     report("history", super::seed_reporting::store(&history_address).await);
     report("regions", super::seed_regions::store(admin).await);
     report("forecasts", super::seed_forecasting::store(admin).await);

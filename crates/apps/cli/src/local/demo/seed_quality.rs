@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use client::{AgentLogin, AgentSession, AgentSessionEvent, Client, api};
-use futures::future::{try_join, try_join_all, try_join4};
+use futures::future::{try_join, try_join_all, try_join3, try_join4};
 use quality::v1::ReviewAnswer::{self, No, NotApplicable, Partly, Yes};
 use quality::v1::{CreateReviewRequest, RespondToReviewRequest, ReviewComment, ScoreReviewRequest};
 use tokio::time::timeout;
@@ -66,14 +66,20 @@ const NOAH: [Chat; 2] = [
     },
 ];
 
-/// Stores the sample data, and returns the IDs of Mia's chats and then Noah's.
-pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
-    let handled = try_join(work(admin, "mia", MIA), work(admin, "noah", NOAH));
+/// Plays the chats, and returns the IDs of Mia's and then Noah's. This signs both agents in and out,
+/// so it must end before a person can sign in as one of them.
+pub(super) async fn play_chats(admin: &Client) -> anyhow::Result<[String; 4]> {
+    let ([canceled, cello], [refund, name]) =
+        try_join(work(admin, "mia", MIA), work(admin, "noah", NOAH)).await?;
+    Ok([canceled, cello, refund, name])
+}
+
+/// Stores the reviews of the chats that [`play_chats`] has returned.
+pub(super) async fn store(admin: &Client, chats: [String; 4]) -> anyhow::Result<()> {
+    let [canceled, cello, refund, name] = chats;
     let [supervisor, noah, manager] =
         ["supervisor", "noah", "admin"].map(|name| sign_in(admin, name));
-    let ((of_mia, of_noah), supervisor, noah, manager) =
-        try_join4(handled, supervisor, noah, manager).await?;
-    let ([canceled, cello], [refund, name]) = (of_mia, of_noah);
+    let (supervisor, noah, manager) = try_join3(supervisor, noah, manager).await?;
     let submitted = score(
         &supervisor,
         &canceled,
@@ -109,8 +115,7 @@ pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
     );
     let pending = try_join_all([&cello, &name].map(|id| create(admin, id, false)));
     try_join4(submitted, appealed, calibration, pending).await?;
-    resolve_tickets(admin).await?;
-    Ok([canceled, cello, refund, name])
+    resolve_tickets(admin).await
 }
 
 /// Resolves the tickets of the chats, so that the agents' inboxes hold only unfinished work.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use proto_api::session::SESSION_HEADER;
 use tokio::sync::mpsc;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -38,6 +39,9 @@ impl ConversationService for Service {
         &self,
         request: Request<api::SendRequest>,
     ) -> Result<Response<api::SendResponse>, Status> {
+        let token =
+            request.metadata().get(SESSION_HEADER).map_or("", |token| token.to_str().unwrap());
+        self.fake.shared.lock().unwrap().session_tokens.push(token.to_owned());
         let send = request.into_inner();
         self.record_call(&send.request_id)?;
         if let Some(status) = self.fake.shared.lock().unwrap().isolation_error.clone() {

@@ -1,6 +1,6 @@
 //! Tests of the lists of erasures.
 
-use service_kit::erasures::{Tombstone, Unlisted};
+use service_kit::erasures::{RestoredErasures, Tombstone, Unlisted};
 
 use super::*;
 use crate::stored::Mark;
@@ -41,4 +41,19 @@ async fn restored_copy_lists_erasures_at_its_originals_destination_only_after_us
         }
         assert_eq!(erase_after_a_move(&node).await.len(), usize::from(has_used_it));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_is_not_resumed_before_its_erasures_are_applied() {
+    let node = Fixture::new();
+    let resume = async || node.call(v1::ResumeOutboundRequest { request_id: node.id() }).await;
+    let mut restored = Transaction::default();
+    restored.put(&RestoredErasures { id: "backup/0".to_owned(), ..RestoredErasures::default() });
+    node.context.store.commit(CONTROL_GROUP, restored).await.unwrap();
+    assert_eq!(resume().await.err(), Some(ErrorReason::Conflict));
+
+    let mut applied = Transaction::default();
+    applied.delete::<RestoredErasures>("backup/0");
+    node.context.store.commit(CONTROL_GROUP, applied).await.unwrap();
+    resume().await.unwrap();
 }

@@ -58,6 +58,8 @@ async fn long_erasure_says_that_it_continues_before_its_call_is_cut_off() {
         identity: None,
     };
     let started = tokio::time::Instant::now();
-    assert_eq!(fixture.call(erase).await.unwrap_err().reason(), ErrorReason::OutcomeUnknown);
+    let refused = fixture.call(erase).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);
+    assert_eq!(refused.metadata["cause"], "erasureRunning");
     assert!(started.elapsed() < SERVER_CALL_WAIT);
 }

@@ -124,3 +124,21 @@ async fn erasure_reports_no_success_while_another_job_erases_the_same_person() {
     notes.resume.notify_one();
     fixture.call(erasure_of_bob()).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn conversation_that_opens_and_ends_within_a_pass_is_erased() {
+    let fixture = Fixture::new();
+    let notes = Notes::register(&fixture, 0);
+    let write = async {
+        notes.has_stalled.notified().await;
+        fixture.add_ended(BOB);
+        notes.resume.notify_one();
+    };
+    let (erased, ()) = tokio::join!(fixture.call(erasure_of_bob()), write);
+    erased.unwrap();
+
+    let id = hash_of(&at(BOB));
+    let tombstone = fixture.context.store.existing::<erasures::Tombstone>(1, &id).await.unwrap();
+    assert!(tombstone.value.erased_wall_ms >= fixture.ended.lock()[0].opened_wall_ms);
+    assert!(fixture.others.0.lock().contains(&"c1-30".to_owned()));
+}
