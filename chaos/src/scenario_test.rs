@@ -172,7 +172,7 @@ fn channel_down_has_exactly_enough_agents_for_its_active_customers() {
 fn smoke_run_has_a_small_backlog_and_still_must_lose_nothing() {
     let scenario = find("inbox-site-killed").unwrap();
     let backlog = |scenario: &Scenario| scenario.inbox.as_ref().unwrap().backlog.get();
-    assert_eq!(backlog(&scenario), 100_000);
+    assert_eq!(backlog(&scenario), 10_000);
     let short = scenario.into_smoke();
     assert_eq!(backlog(&short), 500);
     for metric in ["requests_lost", "replies_lost", "misfiled"] {

@@ -22,9 +22,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use futures::future::{join_all, try_join_all};
 use platform::Random;
+use serde_json::{Value, json};
 use sim::checker::Checker;
 use tempfile::TempDir;
 use testkit::cluster::{ClusterSetup, LocalCluster};
@@ -39,7 +40,7 @@ use self::operator::Operator;
 pub use self::parties::missing_prerequisite;
 use self::parties::{Browser, GrpcClient, PublicName};
 use self::plan::{Day, Event};
-use crate::admin::Admin;
+use crate::admin::{Admin, settle};
 use crate::faults::FaultInjector;
 use crate::machine;
 use crate::network::TestNetwork;
@@ -88,7 +89,8 @@ pub async fn run(
     };
     let sites = Vec::from_iter((0..scenario.sites.len()).map(site));
     let pause = Duration::from_millis(scenario.load.pause_ms);
-    let office = Office::new(Ledger::new(&clock), Random::from_seed(scenario.seed), sites, pause)?;
+    let random = Random::from_seed(scenario.seed);
+    let office = Office::new(Ledger::new(&clock), random, sites, pause, &out.join("clients.log"))?;
     let operator = Operator::new(&office, admin, &options.antiphon, &network, &injector.cluster);
     let company = Company::open(&office, size, &operator.admin(), &network, &clock, dir).await?;
     let mut servers = Servers { injector, network: &network, name: &name, clock };
@@ -104,8 +106,7 @@ pub async fn run(
     let mut log = office.take_log();
     report.clients = log.calls();
     report.violation_details = log.violations;
-    let logs = servers.injector.logs().into_iter().chain(company.logs());
-    for (name, text) in logs.chain([("clients".to_owned(), log.text)]) {
+    for (name, text) in servers.injector.logs().into_iter().chain(company.logs()) {
         std::fs::write(out.join(format!("{name}.log")), text)?;
     }
     office.ledger.judge(out, &mut report)?;
@@ -149,6 +150,11 @@ impl Week<'_> {
         self.office().note(what);
     }
 
+    /// Returns the value of a step. A failure fails the run, but the week goes on.
+    fn checked<T>(&self, step: &str, result: anyhow::Result<T>) -> Option<T> {
+        result.inspect_err(|error| self.office().violation(format!("{step}: {error:#}"))).ok()
+    }
+
     /// Returns how long a site is slow or dead, and how long a channel is down.
     fn fault_duration(&self) -> Duration {
         Duration::from_secs_f64(self.scenario.after_s)
@@ -162,30 +168,38 @@ impl Week<'_> {
             failed = self.company.correspondents.keep_receiving() => failed,
             () = self.monitor_health() => Ok(()),
         };
-        if let Err(error) = worked {
-            self.office().violation(format!("the work has ended early: {error:#}"));
-        }
+        self.checked("the work has ended early", worked);
         self.company.close();
         servers.network.clear_impairments();
         let probes = self.probes(servers);
-        self.ledger()
-            .read_back(&probes.places(self))
-            .await
-            .context("cannot read everything back")?;
-        self.announce("everything was read back");
-        self.operator.run(&["verify"]).await;
+        let places = probes.places(self);
+        let reading = Box::pin(self.ledger().read_back(&places));
+        let (read, ()) = tokio::join!(reading, self.operator.run(&["verify"]));
+        if self.checked("cannot read everything back", read).is_some() {
+            self.announce("everything was read back");
+        }
         for crash in servers.injector.crashed() {
             self.office().violation(format!("a node has crashed: {}", crash.summary));
         }
+        Box::pin(self.restore(servers)).await.context("cannot check the backup")
+    }
 
+    /// Replaces the cluster with one node that is restored from the backup, and reads that.
+    async fn restore(&self, servers: &mut Servers<'_>) -> anyhow::Result<()> {
         let cluster = &mut servers.injector.cluster;
         cluster.destroy().await?;
         cluster.restore(&self.backups()).await?;
-        self.announce("the backup is restored, on a new node");
         self.operator.update(servers.network, &servers.injector.cluster);
         let mut probes = self.probes(servers);
         probes.admins.truncate(1);
         probes.dirs.truncate(1);
+        // The node responds before its groups have elected it.
+        let admin = &probes.admins[0];
+        let read_status = async || admin.call("api.v1.ClusterService/GetStatus", json!({})).await;
+        let is_serving = |status: &Value| status["health"] != "HEALTH_DOWN";
+        let status = settle(read_status, is_serving).await?;
+        ensure!(is_serving(&status), "the restored node is down: {}", status["problems"]);
+        self.announce("the backup is restored, on a new node");
         self.ledger().read_restored(&probes.places(self)).await
     }
 
@@ -217,54 +231,67 @@ impl Week<'_> {
     async fn work(&self, servers: &mut Servers<'_>, out: &Path) -> anyhow::Result<()> {
         let admin = self.operator.admin();
         let sites = self.scenario.sites.len();
-        let days = plan::days(self.scenario.seed, sites);
+        let mut days = plan::days(self.scenario.seed, sites);
         // The browser is where it is hardest: at the site that will be lost.
         let site = days.iter().find_map(Day::lost_site).context("no site is lost")?;
         self.company.hire(&admin).await?;
-        let browser = Browser::start(servers.name, &admin, site, self.ledger(), out).await?;
         let other_site = (site + 1) % sites;
-        let grpc = GrpcClient::start(servers.name, &admin, other_site, self.ledger(), out).await?;
+        let (browser, grpc) = tokio::join!(
+            Browser::start(servers.name, &admin, site, self.ledger(), out),
+            GrpcClient::start(servers.name, &admin, other_site, self.ledger(), out)
+        );
+        let browser = self.checked("the browser", browser);
+        let grpc = self.checked("the gRPC client", grpc);
         self.company.admit_customers(self.scenario.load.active, &admin);
         self.announce("the company is at work");
         sleep(Duration::from_secs_f64(self.scenario.before_s)).await;
-        for (day, number) in days.iter().zip(1..) {
+        let mut is_repaired = true;
+        for (day, number) in days.iter_mut().zip(1..) {
+            // A further fault could take the quorum, which would hide what the other events do.
+            day.fault = day.fault.filter(|_| is_repaired);
             self.announce(&format!("day {number}: {day:?}"));
-            self.pass_day(day, servers).await?;
+            is_repaired = Box::pin(self.pass_day(day, is_repaired, servers)).await;
         }
         self.office().is_closing.send_replace(true);
-        self.company.recall_first_shift().await?;
-        let (browser, grpc) = tokio::join!(browser.stop(), grpc.stop());
-        for error in [browser, grpc].into_iter().filter_map(Result::err) {
-            self.office().violation(format!("{error:#}"));
-        }
+        let (recalled, browser, grpc) = tokio::join!(
+            self.company.recall_first_shift(),
+            try_join_all(browser.map(Browser::stop)),
+            try_join_all(grpc.map(GrpcClient::stop))
+        );
+        self.checked("the return of the first shift", recalled);
+        self.checked("the browser", browser);
+        self.checked("the gRPC client", grpc);
         self.wait_for_answers().await;
         Ok(())
     }
 
-    async fn pass_day(&self, day: &Day, servers: &mut Servers<'_>) -> anyhow::Result<()> {
+    /// Lets a day pass. Returns true if every fault so far has been repaired.
+    async fn pass_day(&self, day: &Day, was_repaired: bool, servers: &mut Servers<'_>) -> bool {
         // The search for a customer's data needs every node, so it runs before and after the day.
         let mut erased = None;
         if day.events.iter().any(|(_, event)| *event == Event::Erasure) {
-            erased = Some(self.choose_for_erasure(servers).await?);
+            let chosen = self.choose_for_erasure(servers).await;
+            erased = self.checked("the search before the erasure", chosen);
         }
         let events = day.events.iter().map(async |(start, event)| {
             sleep(self.fault_duration().mul_f64(*start)).await;
-            self.ledger().event_began(&event.to_string());
-            self.happen(*event, erased.as_deref()).await.with_context(|| event.to_string())?;
-            self.ledger().event_ended(&event.to_string());
-            anyhow::Ok(())
+            let name = event.to_string();
+            self.ledger().event_began(&name);
+            self.checked(&name, self.happen(*event, erased.as_deref()).await);
+            self.ledger().event_ended(&name);
         });
         let fault = try_join_all(day.fault.map(|fault| self.inflict(fault, servers)));
-        let (fault, events) = tokio::join!(fault, join_all(events));
-        for error in events.into_iter().filter_map(Result::err) {
-            self.office().violation(format!("{error:#}"));
+        let (fault, _) = tokio::join!(fault, join_all(events));
+        let mut is_repaired = self.checked("the fault's repair", fault).is_some() && was_repaired;
+        if is_repaired {
+            let waited = self.operator.wait_until_healthy().await;
+            is_repaired = self.checked("the end of the day", waited).is_some();
         }
-        fault?;
-        self.operator.wait_until_healthy().await?;
         if erased.is_some() {
-            self.ledger().after_purge(&self.probes(servers).places(self)).await?;
+            let searched = self.ledger().after_purge(&self.probes(servers).places(self)).await;
+            self.checked("the search after the purge", searched);
         }
-        Ok(())
+        is_repaired
     }
 
     async fn monitor_health(&self) {

@@ -192,7 +192,7 @@ function statusWith({ leader = "fra", down = [], answeredBy = "sha", lag = "0", 
   }));
   return {
     answeredBy,
-    health: down.length > 0 ? "HEALTH_DEGRADED" : "HEALTH_OK",
+    health: ["HEALTH_OK", "HEALTH_DEGRADED"][down.length] ?? "HEALTH_DOWN",
     nodes: sites.map((site) => ({
       node: site,
       site,

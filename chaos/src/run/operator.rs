@@ -7,7 +7,7 @@
 use std::process::Output;
 use std::time::Duration;
 
-use super::ScenarioRun;
+use super::{ScenarioRun, print_event};
 use crate::cli::Cli;
 use crate::faults::Roles;
 use crate::metrics::DrainOutcome;
@@ -78,8 +78,13 @@ impl ScenarioRun<'_> {
     async fn drain(&mut self, name: String) {
         let args =
             ["node", "drain", &name, "--yes", "--spread", DRAIN_SPREAD, "--wait", DRAIN_WAIT];
-        let outcome = DrainOutcome::from_exit_code(self.command(&args).await);
+        let output = self.command_output(&args).await.ok();
+        let code = output.as_ref().and_then(|output| output.status.code());
+        let outcome = DrainOutcome::from_exit_code(code);
         self.record_event(format!("drain of {name}: {outcome:?}"));
+        if let Some(failed) = output.filter(|_| outcome != DrainOutcome::Done) {
+            print_event(self.checker.now_us(), String::from_utf8_lossy(&failed.stderr).trim());
+        }
         self.timeline.drains.push(outcome);
         if outcome != DrainOutcome::Refused {
             self.drained.insert(name);

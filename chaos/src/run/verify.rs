@@ -13,7 +13,7 @@ use super::ScenarioRun;
 
 /// Timeout for reading all conversations from all nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// The additional time to verify each mail of a backlog, which takes about eight log entries.
+/// The additional time to verify each mail of a backlog, which takes several log entries.
 const VERIFY_MS_PER_MAIL: u64 = 10;
 
 impl ScenarioRun<'_> {

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::correspondents::MAILBOX;
 use super::faults::Servers;
 use super::ledger::{Channel, DeskState, Subject};
 use super::office::text;
+use super::operator::Conclusion;
 use super::plan::Event;
 use super::{Week, chat};
 use crate::admin::{PATIENCE, POLL_INTERVAL};
@@ -22,6 +23,11 @@ const OUTAGE_MIN: Duration = Duration::from_secs(30);
 
 fn account_of(channel: Channel) -> &'static str {
     if channel == Channel::Mail { MAILBOX } else { Adapter::Telegram.name() }
+}
+
+/// Draws a conclusion from the errors that contain `words`. Any other error is a failure.
+fn on_error(words: &'static str, conclusion: Conclusion) -> impl Fn(&str) -> Conclusion {
+    move |error: &str| if error.contains(words) { conclusion } else { Conclusion::Failed }
 }
 
 impl Week<'_> {
@@ -49,15 +55,16 @@ impl Week<'_> {
             }
             Event::Erasure => {
                 let customer = erased.context("no customer was chosen")?;
-                self.operator
-                    .run(&["customer", "erase", customer, "--reason", "asked", "--yes"])
-                    .await;
-                let is_early = |refusal: &str| refusal.contains("being erased");
-                self.operator.run_until(&["retention", "purge", "--wait"], is_early).await;
+                let erase = ["customer", "erase", customer, "--reason", "asked", "--yes"];
+                // An erasure continues by itself, so a repetition may find no profile.
+                self.operator.run_with(&erase, on_error("does not exist", Conclusion::Done)).await;
+                let is_erasing = on_error("being erased", Conclusion::TooEarly);
+                self.operator.run_with(&["retention", "purge", "--wait"], is_erasing).await;
             }
             Event::Backup => {
                 self.ledger().backing_up();
-                self.operator.run(&["backup", "create"]).await;
+                let is_running = on_error("is still running", Conclusion::TooEarly);
+                self.operator.run_with(&["backup", "create"], is_running).await;
             }
         }
         Ok(())
@@ -67,6 +74,13 @@ impl Week<'_> {
     async fn interrupt(&self, channel: Channel) -> anyhow::Result<()> {
         let outside = &self.company.correspondents;
         if channel == Channel::Mail {
+            // The time for noticing an outage holds only for a mailbox that has something to send.
+            let waiting = async {
+                while !self.ledger().is_mail_on_a_desk() {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            timeout(PATIENCE, waiting).await.context("no agent has got a mail")?;
             outside.mail.take_down().await?;
         } else {
             outside.provider.stop(Adapter::Telegram);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
 use sim::checker::Checker;
 use tokio::time::sleep;
 
@@ -23,6 +22,8 @@ const SLOW_LOSS_PPM: u32 = 10_000;
 const SLOW_SYNC_MS: f64 = 50.0;
 /// Twice the default of `drain.deadline_ms`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(16);
+/// The time in which a killed process has certainly exited.
+const KILL_TIME: Duration = Duration::from_secs(3);
 
 /// The nodes, and the network around them.
 pub(super) struct Servers<'a> {
@@ -100,8 +101,11 @@ impl Week<'_> {
         ledger.event_ended("killed site");
 
         ledger.event_began("site replacement");
-        servers.name.move_site(servers.network, &mut servers.injector.cluster, site)?;
-        servers.apply(FaultAction::ReplaceSite { node }).await?;
+        let joining = async {
+            servers.name.move_site(servers.network, &mut servers.injector.cluster, site)?;
+            servers.apply(FaultAction::ReplaceSite { node }).await
+        };
+        let joined = joining.await;
         self.operator.update(servers.network, &servers.injector.cluster);
         // The cluster cannot lose another site for as long as the new node lacks the old one's data.
         let mut lacking_us = ledger.now_us();
@@ -116,8 +120,11 @@ impl Week<'_> {
             }
         };
         let replacing = async {
+            joined?;
+            self.announce("the new node has joined");
             let replace = ["site", "replace", &self.scenario.sites[site], "--yes"];
-            self.operator.cli().require(&replace).await?;
+            self.operator.repair(&replace).await?;
+            self.announce("the site is replaced");
             self.operator.wait_until_healthy().await
         };
         let replaced = tokio::select! {
@@ -136,8 +143,13 @@ impl Week<'_> {
         let count = cluster.nodes.len();
         for node in (first..first + count).map(|node| node % count) {
             self.announce(&format!("restarting {}", cluster.nodes[node].name));
-            let status = cluster.terminate(node, STOP_TIMEOUT).await?;
-            ensure!(status.success(), "a graceful shutdown ended with {status}");
+            let stopped = cluster.terminate(node, STOP_TIMEOUT).await;
+            match self.checked("a graceful shutdown", stopped) {
+                Some(status) if status.success() => {}
+                Some(status) => self.office().violation(format!("a shutdown ended with {status}")),
+                // The node has been killed, and must first release its data directory.
+                None => sleep(KILL_TIME).await,
+            }
             cluster.serve(node)?;
             self.operator.wait_until_healthy().await?;
         }

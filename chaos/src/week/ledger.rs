@@ -242,6 +242,13 @@ impl Ledger {
         self.record.lock().backup_us = Some(self.now_us());
     }
 
+    /// Returns true if a desk has shown a mail that has no answer yet.
+    pub(crate) fn is_mail_on_a_desk(&self) -> bool {
+        let record = self.record.lock();
+        let is_mail = |id: &MessageId| record.channel_of(&record.messages[id.0]) == Channel::Mail;
+        record.unanswered().iter().any(|id| is_mail(id) && record.shown_us.contains_key(id))
+    }
+
     /// Returns the number of requests without an answer, and of replies that have not arrived.
     pub(crate) fn outstanding(&self) -> usize {
         let record = self.record.lock();

@@ -1,9 +1,12 @@
 //! What the simulated people share: the ledger, the console's requests, and a log of their calls.
 //!
-//! Every failed call and broken stream gets a line in `clients.log`, with its time and its person.
+//! Every failed or slow call and every broken stream gets a line in `clients.log`, with its time and its person.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +29,8 @@ const FILE_ONE_IN: u64 = 6;
 const FILE_BYTES_MIN: u64 = 2_000;
 const FILE_BYTES_MAX: u64 = 300_000;
 pub(super) const FILE_NAME: &str = "photo.png";
+/// A call that takes longer than this is logged.
+const SLOW_CALL: Duration = Duration::from_secs(3);
 
 /// Where the people of one site are.
 pub(super) struct Site {
@@ -47,12 +52,13 @@ pub(super) struct Office {
     pub(super) served: Mutex<Option<CustomerId>>,
     script: Script,
     log: Mutex<Log>,
+    /// Each line is written at once, so that a run can be followed, and stopped.
+    notes: Mutex<File>,
 }
 
 /// What has happened to the people's calls.
 #[derive(Default)]
 pub(super) struct Log {
-    pub(super) text: String,
     /// What must not happen to a person, whatever the fault.
     pub(super) violations: Vec<String>,
     latencies_ms: BTreeMap<String, Vec<f64>>,
@@ -71,6 +77,7 @@ impl Office {
         random: Random,
         sites: Vec<Site>,
         pause: Duration,
+        notes: &Path,
     ) -> anyhow::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             ledger,
@@ -81,6 +88,7 @@ impl Office {
             served: Mutex::default(),
             script: Script::load()?,
             log: Mutex::default(),
+            notes: Mutex::new(File::create(notes)?),
         }))
     }
 
@@ -111,7 +119,10 @@ impl Office {
     /// Adds a line to the log.
     pub(super) fn note(&self, what: impl Display) {
         let at_s = self.ledger.now_us() as f64 / 1e6;
-        let _fits = writeln!(self.log.lock().text, "{at_s:9.3} {what}");
+        let line = format!("{at_s:9.3} {what}\n");
+        if let Err(error) = self.notes.lock().write_all(line.as_bytes()) {
+            eprintln!("cannot write the clients' log: {error}");
+        }
     }
 
     /// Prints and logs something that fails the run.
@@ -225,6 +236,9 @@ impl Company for Person {
     }
 
     fn record(&self, method: &str, latency: Duration, _bytes: usize) {
+        if latency > SLOW_CALL {
+            self.office.note(format!("{}: {method} has taken {latency:.1?}", self.name));
+        }
         let latencies_ms = &mut self.office.log.lock().latencies_ms;
         latencies_ms.entry(method.to_owned()).or_default().push(latency.as_secs_f64() * 1e3);
     }

@@ -22,6 +22,16 @@ use crate::run::print_event;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
+/// What the operator concludes from a command's error.
+#[derive(Clone, Copy)]
+pub(super) enum Conclusion {
+    /// An earlier attempt has done the work.
+    Done,
+    /// Earlier work must finish first, so the command is repeated.
+    TooEarly,
+    Failed,
+}
+
 /// An admin with a shell.
 pub(super) struct Operator {
     office: Arc<Office>,
@@ -67,24 +77,36 @@ impl Operator {
 
     /// Runs a command, and repeats it if it has failed while a site was in trouble.
     pub(super) async fn run(&self, args: &[&str]) {
-        self.run_until(args, |_| false).await;
+        self.run_with(args, |_| Conclusion::Failed).await;
     }
 
-    /// Like `run`, but also repeats the command after a failure for which `is_expected` is true.
-    pub(super) async fn run_until(&self, args: &[&str], is_expected: impl Fn(&str) -> bool) {
+    /// Like `run`, for a command that has errors which are no failures.
+    pub(super) async fn run_with(&self, args: &[&str], conclude: impl Fn(&str) -> Conclusion) {
         let is_in_trouble = || self.is_site_in_trouble.load(Ordering::Relaxed);
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         loop {
             let was_in_trouble = is_in_trouble();
             let Err(error) = self.cli().require(args).await else { return };
             let error = format!("{error:#}");
-            let is_excused = was_in_trouble || is_in_trouble() || is_expected(&error);
+            let is_excused = match conclude(&error) {
+                Conclusion::Done => return print_event(self.office.ledger.now_us(), &error),
+                Conclusion::TooEarly => true,
+                Conclusion::Failed => was_in_trouble || is_in_trouble(),
+            };
             if !is_excused || Instant::now() >= deadline {
                 return self.office.violation(error);
             }
             print_event(self.office.ledger.now_us(), error.trim_end());
             sleep(REPEAT_PAUSE).await;
         }
+    }
+
+    /// Runs a repair. Any failure is a violation, but the rest of the week needs a second attempt.
+    pub(super) async fn repair(&self, args: &[&str]) -> anyhow::Result<()> {
+        let Err(error) = self.cli().require(args).await else { return Ok(()) };
+        self.office.violation(format!("{error:#}"));
+        sleep(REPEAT_PAUSE).await;
+        self.cli().require(args).await
     }
 
     pub(super) async fn wait_until_healthy(&self) -> anyhow::Result<()> {

@@ -81,6 +81,13 @@ pub(super) fn days(seed: u64, sites: usize) -> Vec<Day> {
         let start = (below(100) as f64 / 100.0).powi(2);
         days[below(faults.len())].events.push((start, event));
     }
+    // Without a fault, nothing would happen before a day's first event.
+    for day in days.iter_mut().filter(|day| day.fault.is_none()) {
+        let first = day.events.iter().map(|(start, _)| *start).fold(1.0, f64::min);
+        for (start, _) in &mut day.events {
+            *start -= first;
+        }
+    }
     days
 }
 

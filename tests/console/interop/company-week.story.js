@@ -16,6 +16,8 @@ const TYPING_MS = 4_000;
 const LOOK_INTERVAL_MS = 1_000;
 /** A page that has not recovered within this time has failed. DNS needs up to a minute. */
 const PATIENCE = { timeout: 90_000 };
+/** A visitor who sees no widget for this long leaves. Their browser may wait for a dead site for minutes. */
+const WIDGET_PATIENCE = { timeout: 15_000 };
 
 async function ledger(call, fields) {
   const socket = connect(LEDGER);
@@ -114,13 +116,22 @@ async function reportWidget(widget, customer) {
   }
 }
 
+/** Lets one visitor after another come to the website, until one of them sees the widget. */
+async function arrive(week, newPerson, website) {
+  await expect(async () => {
+    await week.shop?.context().close();
+    week.shop = await newPerson();
+    log("a visitor arrives");
+    await week.shop.goto(website, { waitUntil: "commit" });
+    await widgetOf(week.shop).getByRole("button", { expanded: false }).click(WIDGET_PATIENCE);
+  }).toPass(PATIENCE);
+}
+
 /** Plays one visitor's chat, which the agent resolves. Both screens must show each message once, in order. */
-async function visit(week, website) {
+async function visit(week) {
   const { desk, shop } = week;
   const customer = await ledger("customer", { addresses: [] });
   const widget = widgetOf(shop);
-  await shop.goto(website, { waitUntil: "commit" });
-  await widget.getByRole("button", { expanded: false }).click(PATIENCE);
   const texts = [];
   while (texts.length === 0 || (texts.length < 2 * MESSAGES_PER_VISITOR && !week.isStopping)) {
     try {
@@ -153,15 +164,14 @@ test("an agent and their customers chat throughout a bad week", async ({ page: d
   const week = { desk, shop: undefined, pictures: 0, isStopping: false, isOver: false };
   const watching = watch(week);
   while (!week.isStopping) {
-    week.shop = await newPerson();
     try {
-      await visit(week, website);
+      await arrive(week, newPerson, website);
+      await visit(week);
     } catch (error) {
       failures.push(error.message);
       log(error.stack);
       await photograph(week, "failure");
     }
-    await week.shop.context().close();
   }
   week.isOver = true;
   await watching;

@@ -148,6 +148,7 @@ async function surge({ cluster, newPage }) {
 async function failover({ cluster, newPage }) {
   await waitForSamples(cluster);
   const options = (width) => ({ viewport: { width, height: 696 }, reducedMotion: "reduce" });
+  // In a narrow window, the inbox shows only the open chat, so its text is legible in the README.
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
   await signIn(desk, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
   await goReady(desk);
@@ -160,12 +161,6 @@ async function failover({ cluster, newPage }) {
   await widgetTranscript(widget)
     .getByText(/Mia.*joined/)
     .waitFor();
-  // The views and the list are cropped out, so that the text is legible in the README.
-  await desk.locator("main.inbox").evaluate((inbox) => {
-    inbox.style.gridTemplate = "minmax(0, 1fr) / minmax(0, 1fr)";
-    for (const column of inbox.querySelectorAll(":scope > :is(.views, .list)")) column.style.display = "none";
-    inbox.querySelector(".selection-pane").style.gridArea = "1 / 1";
-  });
   for (const page of [desk, widget])
     await page.getByText(/Reconnecting|Connected through/).waitFor({ state: "hidden" });
 
@@ -192,7 +187,8 @@ async function failover({ cluster, newPage }) {
   await film.hold(1_200);
   await takeDown.evaluate((element) => element.removeAttribute("style"));
   await takeDown.click();
-  await desk.getByText(/Reconnecting through/).waitFor();
+  // The page can reconnect too quickly for the first banner to be seen.
+  await desk.getByText(/Reconnecting through|Connected through/).waitFor();
   await film.hold(1_200);
   await asCustomer("Saturday morning, please.");
   await asAgent("Done. You leave on Saturday at 9:40.");

@@ -17,7 +17,7 @@ function statusWith(...downSites) {
   const nodes = SITES.map((site) => ({ node: `${site}-1`, site, reachable: !downSites.includes(site) }));
   const members = nodes.map(({ node }) => ({ node, voter: true }));
   const groups = ["control", "c1"].map((group) => ({ group, leader: "sin-1", members, jointVoters: [] }));
-  return { nodes, groups, health: downSites.length > 0 ? "HEALTH_DEGRADED" : "HEALTH_OK" };
+  return { nodes, groups, health: ["HEALTH_OK", "HEALTH_DEGRADED"][downSites.length] ?? "HEALTH_DOWN" };
 }
 
 test("the worst condition describes the cluster", () => {
@@ -25,6 +25,12 @@ test("the worst condition describes the cluster", () => {
   assert.deepEqual(situationOf(statusWith("fra")), { kind: "siteDown", sites: ["fra"] });
   assert.deepEqual(situationOf(statusWith("sin")), { kind: "electing", groups: ["c1"] });
   assert.deepEqual(situationOf(statusWith("fra", "sin")), { kind: "noQuorum", groups: ["c1"] });
+});
+
+test("nodes that send no status but still replicate have not lost their quorum", () => {
+  const status = { ...statusWith("fra", "sin"), health: "HEALTH_DEGRADED" };
+  status.groups[0].members[2].reachable = true;
+  assert.deepEqual(situationOf(status), { kind: "siteDown", sites: ["fra", "sin"] });
 });
 
 test("a site that is recorded as down is recovering once one of its own nodes answers", () => {

@@ -19,6 +19,7 @@ use super::read::{Places, Reader, download, http_status};
 use super::record::{CustomerId, MessageId, Record};
 use super::scan::Scan;
 use crate::admin::{Admin, settle, settle_within};
+use crate::run::print_event;
 
 const SEARCH: &str = "tickets.v1.TicketService/SearchTickets";
 /// A shorter address, such as a messenger's number, occurs in a node's files by chance.
@@ -125,9 +126,11 @@ impl Ledger {
             |status: &Value| status["completed"] == status["started"] && status["dueWallMs"] == "0";
         let status = settle_within(RESTORED_PATIENCE, purge, is_purged).await?;
         ensure!(is_purged(&status), "the restored cluster does not purge: {status}");
+        print_event(self.now_us(), "the restored cluster has purged");
         self.look_for_erased(Phase::Restored, places).await?;
 
         let scan = search_export(admin, &erased).await?;
+        print_event(self.now_us(), "the export was searched");
         let place = "the export of everything".to_owned();
         let is_blind = scan.other_markers == 0;
         self.add_probe(Phase::Restored, place, Vec::from_iter(scan.traces), is_blind);

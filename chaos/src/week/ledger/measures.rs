@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::record::{Act, Action, Channel, DeskState, Record};
+use super::record::{Act, Action, Channel, DeskState, Record, SECOND_US};
 use crate::metrics::{RecoveryTimes, quantile};
 use crate::week::parties::BROWSER_AGENT;
 
 /// An agent whose fair load is smaller than this was on duty too briefly to be compared.
 const FAIR_LOAD_MIN_S: f64 = 10.0;
+/// The shortest stall that `describe_stalls` lists.
+const LISTED_STALL_US: u64 = 3 * SECOND_US;
 
 /// A time in which a person could not go on. It has no end if they never could.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +53,23 @@ fn stalls(record: &Record) -> BTreeMap<String, Vec<Stall>> {
         }
     }
     stalls
+}
+
+/// Lists the long stalls with their people, in the order of time.
+pub(super) fn describe_stalls(record: &Record) -> String {
+    let mut lines = Vec::new();
+    for (person, stalls) in stalls(record) {
+        for Stall { began_us, ended_us } in stalls {
+            let length = match ended_us.map(|ended_us| ended_us - began_us) {
+                Some(length_us) if length_us < LISTED_STALL_US => continue,
+                Some(length_us) => format!("{} ms", length_us / 1_000),
+                None => "the rest of the week".to_owned(),
+            };
+            lines.push(format!("{:9.3} {person} has waited for {length}\n", began_us as f64 / 1e6));
+        }
+    }
+    lines.sort();
+    lines.concat()
 }
 
 /// Measures the longest stall of each person who was active in each period. A stall that began earlier

@@ -31,6 +31,8 @@ struct Story<'a> {
     timeline: &'a Timeline,
     messages: Vec<&'a Message>,
     actions: Vec<&'a Action>,
+    /// True if the timeline is from before an erasure, and so may precede an agent's removal.
+    is_erased: bool,
 }
 
 pub(super) fn check(record: &Record, observed: &Observed, findings: &mut Findings) {
@@ -44,7 +46,9 @@ pub(super) fn check(record: &Record, observed: &Observed, findings: &mut Finding
         let mut actions = Vec::from_iter(actions.copied());
         actions.sort_by_key(|action| action.at_us);
         let messages = timeline.messages().filter_map(|id| record.messages.get(id.0)).collect();
-        let story = Story { record, timeline, messages, actions };
+        let mut erased = observed.erased.iter().flat_map(|erased| &erased.tickets);
+        let is_erased = erased.any(|ticket| ticket.id() == timeline.id());
+        let story = Story { record, timeline, messages, actions, is_erased };
         owned += usize::from(story.check(observed.ended_us, findings));
     }
     findings.require(owned, OWNED_MIN, "tickets with an owner");
@@ -73,7 +77,7 @@ impl Story<'_> {
             since_us = at_us;
             owner = next;
         }
-        let is_active = self.timeline.ticket.status() != TicketStatus::Resolved;
+        let is_active = !self.is_erased && self.timeline.ticket.status() != TicketStatus::Resolved;
         if let Some(at_us) = self.removed_us(owner).filter(|_| is_active) {
             let text = format!("{} has stayed with {owner}, who was removed", self.timeline.id());
             findings.add(Check::OwnersChanged, at_us, text);

@@ -62,9 +62,11 @@ impl Ledger {
 
     /// Observes the cluster that was restored from the backup.
     pub(crate) async fn read_restored(&self, places: &Places<'_>) -> anyhow::Result<()> {
-        let snapshot = self.snapshot(places).await?;
+        let searching = Box::pin(self.look_for_erased_in_restored(places));
+        let (snapshot, searched) = tokio::join!(self.snapshot(places), searching);
+        let snapshot = snapshot?;
         self.observed.lock().restored = snapshot;
-        self.look_for_erased_in_restored(places).await
+        searched
     }
 
     async fn snapshot(&self, places: &Places<'_>) -> anyhow::Result<Snapshot> {

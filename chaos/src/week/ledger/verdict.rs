@@ -155,6 +155,7 @@ impl Ledger {
 
         let all = findings.found.iter().map(|finding| explain(record, finding) + "\n");
         std::fs::write(dir.join("findings.txt"), String::from_iter(all))?;
+        std::fs::write(dir.join("stalls.txt"), measures::describe_stalls(record))?;
         std::fs::write(dir.join("ledger.json"), serde_json::to_vec(record)?)?;
         std::fs::write(dir.join("observed.txt"), evidence(&run.observed)?)?;
         Ok(())

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use client::{CallError, CallErrorKind, REQUEST_ID, RETRY_FOR_MAX};
 use proto_api::rpc::Rpc;
+use proto_api::v1::ErrorReason;
 
 use crate::connection::CliConnection;
 
 impl CliConnection {
-    /// Starts an operation. If the outcome is unknown, repeats the request with the same ID for up to
-    /// `wait`. A cluster that is unreachable or refuses is reported as soon as for any other call.
+    /// Starts an operation. If the outcome is unknown, or the cluster expects a node to answer soon,
+    /// repeats the request for up to `wait`. A cluster that is unreachable or refuses is reported as
+    /// soon as for any other call.
     pub async fn start_operation<R: Rpc>(
         &self,
         mut request: R,
@@ -20,6 +22,9 @@ impl CliConnection {
     ) -> Result<R::Response, CallError> {
         let unknown = match self.client.call(request.clone()).await {
             Err(error) if error.kind == CallErrorKind::OutcomeUnknown => error,
+            Err(error) if error.reason == ErrorReason::NodeUnreachable && error.is_retryable() => {
+                return self.client.call_within(request, wait).await;
+            }
             known => return known,
         };
         let (Some(id), Some(used)) = (request.request_id_mut(), unknown.metadata.get(REQUEST_ID))

@@ -149,15 +149,14 @@ pub async fn wait_until_removed(
     }
 }
 
-/// Returns those of `nodes` that are still cluster members. If the status request fails, for
-/// example during a leader election, returns all of them.
+/// Returns those of `nodes` that are still cluster members. Returns all of them if the status request
+/// fails, or reaches a node that has just joined and knows no members yet.
 async fn remaining_members(conn: &CliConnection, nodes: &[String]) -> Vec<String> {
     let operator = conn.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await;
-    let is_member = |node: &&String| match &status {
-        Ok(status) => status.nodes.iter().any(|known| known.node == **node),
-        Err(_) => true,
-    };
+    let members = status.map(|status| status.nodes).unwrap_or_default();
+    let is_member =
+        |node: &&String| members.is_empty() || members.iter().any(|known| known.node == **node);
     nodes.iter().filter(is_member).cloned().collect()
 }
 

@@ -274,6 +274,7 @@ fn services(
     let handler = ControlHandler {
         proposer: proposer.clone(),
         cells: cells.clone(),
+        forwarder: forwarder.clone(),
         site_uses: crate::leaving::site_uses(site_uses.clone()),
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());

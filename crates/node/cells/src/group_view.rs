@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ports::{GroupStatus, Halt, HaltRemedy, StateMachine, TransferStatus};
+use ports::{Group as _, Halt, HaltRemedy, StateMachine, TransferStatus};
 use proto_api::v1::{GroupView, HaltView, MemberView, SkippedEntry, SnapshotTransfer, VoterSet};
 use proto_internal::raft::v1::NodeStatusResponse;
-use raft::GroupHandle;
+use raft::{GroupHandle, RunningGroup};
 use tokio::sync::watch;
 use topology::ControlState;
 use types::ids::NodeId;
@@ -47,13 +47,15 @@ pub(crate) fn add_skipped_entries<M: StateMachine>(view: &mut GroupView, group: 
 }
 
 /// Builds the view of a Raft group from one replica's status. Only the leader knows each member's
-/// lag (`trails`).
+/// lag. A follower marks its leader as reachable while it hears from a leader that has a quorum.
 pub fn group_view(
     name: &str,
-    status: &GroupStatus,
+    group: &RunningGroup,
     local_node: u64,
     control: &ControlState,
 ) -> GroupView {
+    let status = group.status();
+    let working_leader = status.leader.filter(|_| group.has_quorum_contact(group.leader_lease()));
     let node_name = |id: u64| {
         control.nodes.get(&NodeId(id)).map_or_else(|| format!("node {id}"), |n| n.name.to_string())
     };
@@ -72,7 +74,7 @@ pub fn group_view(
             node: node_name(id),
             voter,
             lag,
-            reachable: id == local_node || acked,
+            reachable: id == local_node || acked || working_leader == Some(id),
             transfer: follower.and_then(|one| one.transfer.as_ref()).map(transfer_view),
             ..MemberView::default()
         }

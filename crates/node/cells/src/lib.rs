@@ -690,8 +690,7 @@ impl CellHost {
         let local_node = control.nodes.get(&NodeId(self.shared.deps.node));
         let local_node = local_node.map(|node| node.name.to_string()).unwrap_or_default();
         let view = |cell: Arc<LocalCell>| {
-            let status = cell.group.status();
-            let mut view = group_view(&cell.name, &status, self.shared.deps.node, &control);
+            let mut view = group_view(&cell.name, &cell.group, self.shared.deps.node, &control);
             view.cell = cell.id.0;
             view.routing_config_version = cell.routing_config_version();
             add_halt(&mut view, &local_node, &cell.group.halted());

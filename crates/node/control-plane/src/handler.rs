@@ -41,6 +41,8 @@ pub struct ControlHandler {
     pub proposer: Proposer,
     /// The cell replicas on this node.
     pub cells: CellHost,
+    /// This node's connections to its peers.
+    pub forwarder: forward::Forwarder,
     /// Finds the services' settings that keep a site from being retired.
     pub site_uses: crate::SiteUses,
 }

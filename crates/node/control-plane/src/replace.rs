@@ -5,6 +5,7 @@
 //! `reconcile` module and the `cells` crate move the voters.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto_api::v1::{ErrorReason, Refusal, ReplaceSiteRequest, ReplaceSiteResponse};
 use requests::errors::{RefusalExt as _, refusal};
@@ -16,6 +17,9 @@ use super::convert;
 use super::drain_requests::site;
 use super::handler::{ControlHandler, author_or_default};
 use super::remove::voter_replacements;
+
+/// How long a node that has never answered counts as starting, and not as lost.
+const START_GRACE: Duration = Duration::from_secs(60);
 
 impl ControlHandler {
     pub(super) async fn replace_site(
@@ -29,13 +33,11 @@ impl ControlHandler {
             "" => lost.clone(),
             name => site(&before, name)?,
         };
-        let mut nodes: BTreeSet<NodeId> = site_nodes(&before, &lost).map(|(id, _)| id).collect();
-        if successor == lost {
-            let reachable = self.cells.reachable_nodes().await;
-            let active = site_nodes(&before, &lost).filter(|(_, is_leaving)| !is_leaving);
-            check_successor_answers(&lost, &active.map(|(id, _)| id).collect(), &reachable)?;
-            nodes.retain(|node| !reachable.contains(node));
-        }
+        let nodes = if successor == lost {
+            self.lost_nodes(&before, &lost).await?
+        } else {
+            site_nodes(&before, &lost).map(|(id, _)| id).collect()
+        };
         self.submit(ControlCommand::ReplaceSite(ReplaceSite {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
@@ -60,22 +62,29 @@ impl ControlHandler {
             cells: moved.map(|(_, cell)| cell.name.clone()).collect(),
         })
     }
-}
 
-/// Asks the caller to retry if the site has a node that could take over, but none answers. A node
-/// that has just joined is unreachable for a few seconds, and would be mistaken for a lost one.
-fn check_successor_answers(
-    site: &SiteId,
-    active: &BTreeSet<NodeId>,
-    reachable: &BTreeSet<NodeId>,
-) -> Result<(), Refusal> {
-    if active.len() < 2 || !active.is_disjoint(reachable) {
-        return Ok(());
+    /// Returns the nodes of a site that no peer can reach. Asks the caller to retry while one of them
+    /// may still be starting, because a node is unreachable for a few seconds after it has joined.
+    async fn lost_nodes(
+        &self,
+        state: &ControlState,
+        site: &SiteId,
+    ) -> Result<BTreeSet<NodeId>, Refusal> {
+        let mut nodes: BTreeSet<NodeId> = site_nodes(state, site).map(|(id, _)| id).collect();
+        // This comes first, so that a node that connects in the meantime is in one of the two sets.
+        let mut starting = nodes.clone();
+        starting.retain(|node| self.forwarder.awaits_first_contact(node.0, START_GRACE));
+        let reachable = self.cells.reachable_nodes().await;
+        // A new node can be too busy to report its status, before any other peer has connected to it.
+        nodes.retain(|node| !reachable.contains(node) && !self.forwarder.is_connected(node.0));
+        let Some(node) = nodes.intersection(&starting).next() else {
+            return Ok(nodes);
+        };
+        let name = state.node_name(*node);
+        let message = format!("node {name} has not answered yet, and may still be starting");
+        let refused = refusal(ErrorReason::NodeUnreachable, message);
+        Err(refused.with("node", &name).with("site", site).retry(1_000))
     }
-    let message = format!(
-        "no node of site {site} is reachable; join a new node there, or wait until it has started"
-    );
-    Err(refusal(ErrorReason::NodeUnreachable, message).with("site", site).retry(1_000))
 }
 
 /// Returns the nodes of a site, each with a flag that is true if it is being decommissioned.
@@ -86,24 +95,4 @@ fn site_nodes<'p>(
     let nodes = state.member_nodes();
     let nodes = nodes.filter(move |(_, node)| node.site == *site);
     nodes.map(|(id, node)| (id, !node.is_active()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replacement_is_retried_until_new_node_answers() {
-        let site = SiteId::new("fra").unwrap();
-        let check = |active: &[u64], reachable: &[u64]| {
-            let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
-            check_successor_answers(&site, &nodes(active), &nodes(reachable))
-        };
-        let starting = check(&[1, 4], &[2, 3]).unwrap_err();
-        assert_eq!(starting.reason(), ErrorReason::NodeUnreachable);
-        assert!(starting.retry_after_ms > 0);
-        assert!(check(&[1, 4], &[2, 3, 4]).is_ok());
-        // No node has joined, so the control group refuses the request for good.
-        assert!(check(&[1], &[2, 3]).is_ok());
-    }
 }

@@ -199,6 +199,14 @@ impl Forwarder {
         self.open_conn(peer).is_some()
     }
 
+    /// Returns true if this node learned of `peer` less than `within` ago and has never been
+    /// connected to it, so that the peer may still be starting.
+    pub fn awaits_first_contact(&self, peer: u64, within: Duration) -> bool {
+        let links = self.shared.links.lock();
+        peer != self.shared.identity.node_id
+            && links.get(&peer).is_none_or(|link| link.awaits_first_contact(within))
+    }
+
     /// Returns the open connection to a peer, if there is one. Does not dial.
     fn open_conn(&self, peer: u64) -> Option<Arc<ForwardConn>> {
         self.shared.links.lock().get(&peer)?.conn()

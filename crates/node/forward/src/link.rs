@@ -6,6 +6,7 @@
 //! See `conn` for multiplexing and `serve` for the server side.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
@@ -66,6 +67,8 @@ pub(super) struct PeerLink {
     state: watch::Receiver<Option<Arc<ForwardConn>>>,
     /// The third node through which to relay traffic while the peer is disconnected.
     pub(super) relay: Arc<RelayState>,
+    started: Instant,
+    has_connected: Arc<AtomicBool>,
 }
 
 impl PeerLink {
@@ -78,6 +81,7 @@ impl PeerLink {
     ) -> Self {
         let (state_tx, state) = watch::channel(None);
         let relay = Arc::<RelayState>::default();
+        let has_connected = Arc::<AtomicBool>::default();
         let task = LinkTask {
             env: env.clone(),
             identity,
@@ -85,6 +89,7 @@ impl PeerLink {
             peer,
             state_tx,
             relay: relay.clone(),
+            has_connected: has_connected.clone(),
         };
         let keep = async move {
             tokio::select! {
@@ -99,7 +104,12 @@ impl PeerLink {
             }
         };
         env.edge.spawn("forward link", keep).detach();
-        Self { state, relay }
+        Self { state, relay, started: Instant::now(), has_connected }
+    }
+
+    /// Returns true if the link is younger than `within` and has never been connected.
+    pub(super) fn awaits_first_contact(&self, within: Duration) -> bool {
+        self.started.elapsed() < within && !self.has_connected.load(Ordering::Acquire)
     }
 
     /// Returns the open connection, if there is one.
@@ -131,6 +141,7 @@ struct LinkTask {
     peer: u64,
     state_tx: watch::Sender<Option<Arc<ForwardConn>>>,
     relay: Arc<RelayState>,
+    has_connected: Arc<AtomicBool>,
 }
 
 struct EstablishedConn {
@@ -226,6 +237,7 @@ impl LinkTask {
     async fn serve(&self, opened: EstablishedConn) {
         let conn = ForwardConn::new(opened.out, opened.window);
         self.state_tx.send_replace(Some(Arc::clone(&conn)));
+        self.has_connected.store(true, Ordering::Release);
         self.relay.forget();
         tokio::select! {
             biased;
@@ -375,6 +387,20 @@ mod tests {
         let forwarder = fixture.node(1, "c", None).await;
         forwarder.set_peers(&[2]);
         assert!(forwarder.node_status(2, 3 * BUSY_DELAY).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn first_contact_is_awaited_until_it_happens_or_is_overdue() {
+        let within = Duration::from_secs(5);
+        let mut fixture = ForwardFixture::new();
+        let forwarder = fixture.node(1, "c", None).await;
+        fixture.node(2, "c", None).await;
+        forwarder.set_peers(&[2, 3]);
+        assert!(forwarder.node_status(2, Duration::from_secs(1)).await.is_some());
+        assert!(!forwarder.awaits_first_contact(2, within));
+        assert!(forwarder.awaits_first_contact(3, within));
+        sleep(within).await;
+        assert!(!forwarder.awaits_first_contact(3, within));
     }
 
     #[tokio::test(start_paused = true)]

@@ -89,7 +89,8 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     if control && serving.len() > 1 {
         // A cell whose replicas only have to catch up is not lost.
         let lost = lost.into_iter().map(|(group, _)| group);
-        let lost = lost.filter(|group| !tolerance_of(group, &status.nodes, |_| true).has_quorum);
+        let is_present = |member: &MemberView| responds(member, &status.nodes);
+        let lost = lost.filter(|group| !tolerance_of(group, &status.nodes, is_present).has_quorum);
         let lost = lost.map(|group| abandon_command(&group.group));
         status.next_steps.extend(lost.collect::<Vec<_>>());
     }
@@ -97,27 +98,57 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     status.health = health.into();
 }
 
-/// Returns a group's fault tolerance. A member with a problem can be part of the present quorum, as a
-/// halted one is, but is not relied on after a further failure.
+/// Returns a group's fault tolerance.
+///
+/// A member with a problem can be part of the present quorum, as a halted one is. So can one whose
+/// node is too busy to send its status, because Raft has its own threads and connections. Neither is
+/// relied on after a further failure.
 fn tolerance(group: &GroupView, nodes: &[NodeView]) -> FaultTolerance {
+    let is_available = |member: &MemberView| responds(member, nodes) && !member.unavailable;
+    let helps_to_commit = |member: &MemberView| {
+        if responds(member, nodes) { !member.unavailable } else { is_keeping_up(member, group) }
+    };
+    let has_quorum = tolerance_of(group, nodes, helps_to_commit).has_quorum
+        || follower_confirms_quorum(group, nodes);
     FaultTolerance {
-        has_quorum: tolerance_of(group, nodes, |member| !member.unavailable).has_quorum,
-        ..tolerance_of(group, nodes, |member| !member.unavailable && member.problem.is_empty())
+        has_quorum,
+        ..tolerance_of(group, nodes, |member| is_available(member) && member.problem.is_empty())
     }
 }
 
-/// Returns a group's fault tolerance with only the reachable members that `counts` selects. During
+/// Returns true if the member's node has sent its status.
+fn responds(member: &MemberView, nodes: &[NodeView]) -> bool {
+    let node = nodes.iter().find(|node| node.node == member.node);
+    node.map_or(member.reachable, |node| node.reachable)
+}
+
+/// Returns true if the leader reports that the member answers it and receives the log in time.
+fn is_keeping_up(member: &MemberView, group: &GroupView) -> bool {
+    let has_log = |lag: u64| group.last_log.saturating_sub(lag) >= group.committed_earlier;
+    member.reachable && member.transfer.is_none() && member.lag.is_some_and(has_log)
+}
+
+/// Returns true if the leader's node has sent no status, but an available follower hears from the
+/// leader that it has a quorum. A follower's view marks only those two members as reachable.
+fn follower_confirms_quorum(group: &GroupView, nodes: &[NodeView]) -> bool {
+    let is_busy_leader = |member: &MemberView| {
+        member.node == group.leader && member.reachable && !responds(member, nodes)
+    };
+    group.members.iter().any(is_busy_leader)
+        && !group.members.iter().any(|member| member.reachable && member.unavailable)
+}
+
+/// Returns a group's fault tolerance with only the members that `counts` selects. During
 /// joint consensus, this is the lower of the values for the old and new voter sets.
 fn tolerance_of(
     group: &GroupView,
     nodes: &[NodeView],
-    counts: fn(&MemberView) -> bool,
+    counts: impl Fn(&MemberView) -> bool,
 ) -> FaultTolerance {
     let voter = |member: &MemberView| {
         let node = nodes.iter().find(|node| node.node == member.node);
         let site = node.map(|node| node.site.clone()).unwrap_or_default();
-        let is_up = |node: &NodeView| node.reachable && !has_refused_data(node);
-        Voter { site, alive: node.map_or(member.reachable, is_up) && counts(member) }
+        Voter { site, alive: counts(member) && !node.is_some_and(has_refused_data) }
     };
     let of_set = |votes: &dyn Fn(&MemberView) -> bool| {
         let members = group.members.iter().filter(|member| votes(member));

@@ -127,8 +127,7 @@ impl NodeStatusSource for NodeStatus {
             cannot_restart: self.problems.topics().iter().any(|topic| topic == RESTART_TOPIC),
             ..base
         };
-        let status = self.group.status();
-        let mut own = group_view(CONTROL_NAME, &status, self.node, &control);
+        let mut own = group_view(CONTROL_NAME, &self.group, self.node, &control);
         add_halt(&mut own, &node.node, &self.group.halted());
         let mut groups = vec![own];
         groups.extend(self.cells.group_views());

@@ -130,6 +130,66 @@ fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
     );
 }
 
+/// Returns the diagnosis by a node that got no status from its two peers, after `change` to its view
+/// of each group. Node `sha-n1` leads.
+fn without_peer_reports(reachable: [bool; 3], change: fn(&mut GroupView)) -> GetStatusResponse {
+    let mut status = three_node_status(reachable);
+    status.groups.iter_mut().for_each(change);
+    diagnose(&mut status);
+    status
+}
+
+/// Makes `group` the view of a leader that `fra-n1` answers, and `iad-n1` does not.
+fn leaders_view(group: &mut GroupView) {
+    group.last_log = 200;
+    group.committed_earlier = 100;
+    for member in &mut group.members {
+        member.lag = Some(0);
+    }
+    group.members[2].reachable = false;
+}
+
+#[test]
+fn follower_that_sends_no_status_keeps_the_quorum_only_while_it_replicates() {
+    let from_leader =
+        |change: fn(&mut GroupView)| without_peer_reports([true, false, false], change);
+    let busy = from_leader(leaders_view);
+    assert_eq!(busy.health(), Health::Degraded, "{:?}", busy.problems);
+    assert_eq!(busy.groups[1].tolerated_node_failures, 0);
+
+    let silent = from_leader(|group| {
+        leaders_view(group);
+        group.members[1].reachable = false;
+    });
+    assert_eq!(silent.health(), Health::Down);
+
+    let behind = from_leader(|group| {
+        leaders_view(group);
+        group.members[1].lag = Some(101);
+    });
+    assert_eq!(behind.health(), Health::Down);
+}
+
+#[test]
+fn leader_that_sends_no_status_keeps_the_quorum_only_while_a_follower_confirms_it() {
+    let from_follower =
+        |change: fn(&mut GroupView)| without_peer_reports([false, true, false], change);
+    let busy = from_follower(|group| group.members[2].reachable = false);
+    assert_eq!(busy.health(), Health::Degraded, "{:?}", busy.problems);
+
+    let silent = from_follower(|group| {
+        group.members[0].reachable = false;
+        group.members[2].reachable = false;
+    });
+    assert_eq!(silent.health(), Health::Down);
+
+    let behind = from_follower(|group| {
+        group.members[1].unavailable = true;
+        group.members[2].reachable = false;
+    });
+    assert_eq!(behind.health(), Health::Down);
+}
+
 #[test]
 fn two_site_cluster_is_reported_with_a_join_suggestion() {
     let mut status = GetStatusResponse {

@@ -671,7 +671,7 @@ pub trait PersonalData: Send + Sync {
     ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal>;
 
     /// Deletes the stored data. This is idempotent, and runs within
-    /// [`Store::with_barriers`](crate::Store::with_barriers).
+    /// [`Store::read_write_after_barriers`](crate::Store::read_write_after_barriers).
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
 
     /// Removes a redaction's secrets from whatever can repeat or quote a message. `subject` has only

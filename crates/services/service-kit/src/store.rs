@@ -164,7 +164,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns the refusal of `reads`, or `INTERNAL` if it tries to write.
-    pub async fn after_barriers<T>(
+    pub async fn read_after_barriers<T>(
         &self,
         reads: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
@@ -175,12 +175,12 @@ impl Store {
         result.unwrap_or_else(|| Err(internal("a read has tried to write")))
     }
 
-    /// Like [`Self::after_barriers`], for a job that also writes. Each read sees all that was
+    /// Like [`Self::read_after_barriers`], for a job that also writes. Each read sees all that was
     /// acknowledged before `work` began, or before its latest write returned.
     ///
     /// # Errors
     /// Returns the refusal of `work`, or that of [`Self::end_leader_reads`].
-    pub async fn with_barriers<T>(
+    pub async fn read_write_after_barriers<T>(
         &self,
         work: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {

@@ -164,18 +164,31 @@ pub(super) async fn join_second_node(env: &Env, dev: &DevCluster) -> Node {
 
 /// Adds a node with the given name at the site with index `at`.
 pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, at: usize, name: &str) -> Node {
-    let options = DevOptions { port: 0, ..DevOptions::default() };
-    let mut config = config(&options, at);
-    config.node.name = name.to_owned();
-    config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
-    config.cluster.join_token = dev.nodes()[2].join_token(&config.site.name);
-    let env =
-        Env { random: env.random.fork(), disk: Arc::new(MemoryDisk::default()), ..env.clone() };
-    let node = run(config, env).await.unwrap();
+    let node = start_node_at(env, dev, at, name, "").await;
     let mut ready = node.ready();
     let waited = timeout(Duration::from_secs(20), ready.wait_for(|ready| *ready)).await;
     assert!(waited.is_ok(), "{name} must become ready");
     node
+}
+
+/// Like [`join_node_at`], but does not wait until the node is ready. It advertises `peer_address`,
+/// unless that is empty.
+pub(super) async fn start_node_at(
+    env: &Env,
+    dev: &DevCluster,
+    at: usize,
+    name: &str,
+    peer_address: &str,
+) -> Node {
+    let options = DevOptions { port: 0, ..DevOptions::default() };
+    let mut config = config(&options, at);
+    config.node.name = name.to_owned();
+    config.listen.advertise_peer = peer_address.to_owned();
+    config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
+    config.cluster.join_token = dev.nodes()[2].join_token(&config.site.name);
+    let env =
+        Env { random: env.random.fork(), disk: Arc::new(MemoryDisk::default()), ..env.clone() };
+    run(config, env).await.unwrap()
 }
 
 async fn view(stream: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::CallError;
 use platform::{Env, memory};
 use proto_api::v1::stage_layout_request::Change;
 use proto_api::v1::{
-    ApplyLayoutRequest, CellVoterSites, GetStatusResponse, GetTranscriptRequest, Health,
-    RemoveNodeRequest, ReplaceSiteRequest, SiteState, StageLayoutRequest,
+    ApplyLayoutRequest, CellVoterSites, ErrorReason, GetStatusResponse, GetTranscriptRequest,
+    Health, RemoveNodeRequest, ReplaceSiteRequest, SiteState, StageLayoutRequest,
 };
 use server::archive_options;
 use server::dev::{DevCluster, DevOptions};
@@ -24,8 +25,8 @@ use crate::conversations::{
     texts,
 };
 use crate::dev_cluster::{
-    STATUS_WAIT, cell_with_home, join_node_at, join_second_node, status, status_until,
-    status_within,
+    STATUS_WAIT, cell_with_home, join_node_at, join_second_node, start_node_at, status,
+    status_until, status_within,
 };
 use crate::error_reasons::formed;
 use crate::late_site;
@@ -249,6 +250,42 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
     status_until(&env, fra, |status| leads(status, "c1", "sha-n2")).await;
     near.cluster.replace_site(request).await.expect("a retry has no further effect");
     for node in [&new, fra, iad] {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replace_site_waits_for_a_starting_node_but_not_for_dead_ones() {
+    let (env, dev) = formed(78).await;
+    let [sha, fra, iad] = dev.nodes() else {
+        panic!("expected three nodes");
+    };
+    let second = join_second_node(&env, &dev).await;
+    let reaches_all =
+        |status: &GetStatusResponse| status.nodes.iter().filter(|node| node.reachable).count() == 4;
+    for node in [fra, iad] {
+        status_until(&env, node, reaches_all).await;
+    }
+    sha.kill().await;
+    second.kill().await;
+    let is_down = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Down;
+    status_until(&env, fra, is_down).await;
+    let mut near = Stubs::at(&env, fra).await;
+    let request = ReplaceSiteRequest {
+        request_id: near.id(),
+        site: "sha".to_owned(),
+        ..ReplaceSiteRequest::default()
+    };
+    let refused = near.cluster.replace_site(request.clone()).await.unwrap_err();
+    assert_eq!(CallError::from_status(&refused).reason, ErrorReason::NoSuccessor);
+
+    let answering = join_node_at(&env, &dev, 0, "sha-n3").await;
+    let silent = start_node_at(&env, &dev, 0, "sha-n4", "127.0.0.1:9").await;
+    let refused = near.cluster.replace_site(request).await.unwrap_err();
+    let refused = CallError::from_status(&refused);
+    assert_eq!(refused.reason, ErrorReason::NodeUnreachable);
+    assert!(refused.is_retryable());
+    for node in [&answering, &silent, fra, iad] {
         node.kill().await;
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use client::Dial;
 use futures::FutureExt as _;
-use futures::future::select_ok;
+use futures::future::{BoxFuture, select_ok};
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -46,7 +46,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// How much earlier than the other sites that node is asked.
 const HEAD_START: Duration = Duration::from_millis(500);
-/// How long a page stays away from a slow node before it asks that node again.
+/// How long a page avoids a node that was slow or did not answer, as long as there is another one.
 const AVOID_SLOW: Duration = Duration::from_secs(30);
 const PROBE_PATH: &str = "/antiphon.console.v1.ConsoleService/GetConsoleInfo";
 const JSON: &str = "application/json";
@@ -72,7 +72,12 @@ struct Origin {
     channel: Mutex<Option<Channel>>,
     /// Notified by each response and stream message, apart from those to probes.
     answered: Notify,
+    /// When the page last left it for being slow or silent.
+    left_at: Mutex<Option<Instant>>,
 }
+
+/// A probe that an origin has not answered yet.
+type Probe<'a> = BoxFuture<'a, Result<usize, Failure>>;
 
 /// The connection of one page.
 pub struct Connection {
@@ -102,7 +107,12 @@ impl Connection {
         for address in addresses {
             let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
             let endpoint = endpoint.connect_timeout(timing.attempt);
-            origins.push(Origin { endpoint, channel: Mutex::default(), answered: Notify::new() });
+            origins.push(Origin {
+                endpoint,
+                channel: Mutex::default(),
+                answered: Notify::new(),
+                left_at: Mutex::default(),
+            });
         }
         anyhow::ensure!(!origins.is_empty(), "a page needs an address");
         Ok(Self {
@@ -197,29 +207,29 @@ impl Connection {
     /// a silent node only when an attempt times out.
     pub async fn keep_probing(&self) -> Infallible {
         loop {
-            let slow = self.check_until_slow().await;
+            let (origin, probe) = self.check_until_left().await;
             let checking = async {
                 loop {
-                    self.check_until_slow().await;
+                    drop(self.check_until_left().await);
                 }
             };
             tokio::select! {
                 biased;
-                () = self.return_when_recovered(slow) => {}
+                () = self.return_when_recovered(origin, probe) => {}
                 () = checking => {}
             }
         }
     }
 
-    /// Runs the checks until the page has left an origin that was only slow, and returns that origin.
-    async fn check_until_slow(&self) -> usize {
+    /// Runs the checks until the page has left an origin, and returns that origin and its probe.
+    async fn check_until_left(&self) -> (usize, Probe<'_>) {
         loop {
             let is_suspected = timeout(PROBE_INTERVAL, self.suspected.notified()).await.is_ok();
             if is_suspected || self.answered_at.lock().elapsed() > PROBE_INTERVAL {
                 let grace = if is_suspected { Duration::ZERO } else { SUSPECT_AFTER };
                 let origin = self.current();
-                if self.check(origin, grace + HEAD_START).await {
-                    return origin;
+                if let Some(probe) = self.check(origin, grace + HEAD_START).await {
+                    return (origin, probe);
                 }
             }
         }
@@ -227,7 +237,10 @@ impl Connection {
 
     /// Sends the requests to a slow origin again once it answers quickly, because it is probably the
     /// nearest. Gives up if it does not answer at all.
-    async fn return_when_recovered(&self, origin: usize) {
+    async fn return_when_recovered(&self, origin: usize, probe: Probe<'_>) {
+        if probe.await.is_err() {
+            return;
+        }
         loop {
             sleep(AVOID_SLOW).await;
             let asked_at = Instant::now();
@@ -242,8 +255,8 @@ impl Connection {
     }
 
     /// Leaves an origin if another one answers first, although it is asked `head_start` later. Returns
-    /// true if the page has left it, and it was only slow.
-    async fn check(&self, origin: usize, head_start: Duration) -> bool {
+    /// the origin's probe if the page has left it.
+    async fn check(&self, origin: usize, head_start: Duration) -> Option<Probe<'_>> {
         let own = self.probe(origin).boxed().shared();
         let ask = |other: usize| {
             if other == origin {
@@ -258,10 +271,11 @@ impl Connection {
             won = race => won.map_or(origin, |(first, _)| first),
         };
         if fastest == origin || self.current() != origin {
-            return false;
+            return None;
         }
+        *self.origins[origin].left_at.lock() = Some(Instant::now());
         self.move_to(fastest);
-        own.await.is_ok()
+        Some(own.boxed())
     }
 
     /// Returns `origin` if its node answers, even with a refusal.
@@ -326,9 +340,23 @@ impl Connection {
         }
         // Requests that fail together move the page only once.
         if origin == self.current() {
-            self.current.store((origin + 1) % self.origins.len(), Ordering::Relaxed);
+            if failure.is_network() {
+                *self.origins[origin].left_at.lock() = Some(Instant::now());
+            }
+            self.current.store(self.next_origin(origin), Ordering::Relaxed);
         }
         Some(backoff)
+    }
+
+    /// Returns the next origin that the page has not left recently, or else the very next one.
+    fn next_origin(&self, origin: usize) -> usize {
+        let count = self.origins.len();
+        let is_promising = |other: &usize| {
+            let left_at = *self.origins[*other].left_at.lock();
+            left_at.is_none_or(|left_at| left_at.elapsed() > AVOID_SLOW)
+        };
+        let mut others = (1..count).map(|step| (origin + step) % count);
+        others.find(is_promising).unwrap_or((origin + 1) % count)
     }
 
     /// Runs `work` at an origin, and gives it up when another origin starts to serve the page.
@@ -489,6 +517,18 @@ mod tests {
         is_busy.store(false, Ordering::Relaxed);
         sleep(AVOID_SLOW).await;
         assert_eq!(connection.current(), NEAR);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_fails_over_past_a_node_that_was_silent() {
+        let dial = |_: String| ready(Err::<client::BoxIo, _>(io::Error::other("unused")));
+        let addresses = ["dead:1", "near:1", "far:1"].map(str::to_owned);
+        let random = Random::from_seed(1);
+        let page = Connection::new(Arc::new(dial), &addresses, Timing::CONSOLE, random).unwrap();
+        page.recover(&Failure::network("no answer"), 0, 0);
+        assert_eq!(page.next_origin(2), 1);
+        sleep(2 * AVOID_SLOW).await;
+        assert_eq!(page.next_origin(2), 0);
     }
 
     #[tokio::test(start_paused = true)]

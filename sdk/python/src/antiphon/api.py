@@ -392,6 +392,7 @@ class Access(Model):
     audit: AuditMode = "AUDIT_MODE_UNSPECIFIED"
     linearizable: bool = False
     not_audited: AuditExemption = "AUDIT_EXEMPTION_UNSPECIFIED"
+    other_scopes: Sequence[str] = ()
 
 class Principal(Model):
     role: Role = "ROLE_UNSPECIFIED"

@@ -141,8 +141,13 @@ export function situationOf(status) {
     allSites.filter(({ condition }) => condition === wanted).map(({ id }) => id);
   const nodes = (/** @type {(node: api.NodeView) => unknown} */ test) =>
     status.nodes.filter(test).map(({ node }) => node);
-  const stopped = groupsWithoutQuorum(status, []);
-  const leaderless = status.groups.filter((group) => !isLed(status, group)).map(({ group }) => group);
+  // A node that is too busy to send its status can still lead and vote, so only the server knows whether a quorum is lost.
+  const stopped = status.health === "HEALTH_DOWN" ? groupsWithoutQuorum(status, []) : [];
+  const hearsLeader = (/** @type {api.GroupView} */ { members, leader }) =>
+    members.some(({ node, reachable }) => node === leader && reachable);
+  const leaderless = status.groups
+    .filter((group) => !isLed(status, group) && !hearsLeader(group))
+    .map(({ group }) => group);
   const halted = status.groups
     .filter(({ members }) => members.some((member) => member.halted))
     .map(({ group }) => group);

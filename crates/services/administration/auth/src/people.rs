@@ -143,7 +143,8 @@ async fn invite(
     let store = &auth.context.store;
     let rule = || {
         Box::pin(async {
-            let decided = store.after_barriers(decide_invitations(auth, request, call)).await?;
+            let decided =
+                store.read_after_barriers(decide_invitations(auth, request, call)).await?;
             agents::apply(auth, call, decided.edits).await?;
             Ok((decided.transaction, decided.response))
         })

@@ -273,7 +273,7 @@ impl Service {
         let services = self.personal_data();
         let mut erasures = Vec::new();
         for service in &services {
-            erasures.push(self.context.store.with_barriers(service.erase(subject)));
+            erasures.push(self.context.store.read_write_after_barriers(service.erase(subject)));
         }
         join_all(erasures).await.into_iter().collect()
     }

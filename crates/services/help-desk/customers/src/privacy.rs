@@ -202,7 +202,7 @@ impl Service {
         for service in &services {
             exports.push(service.export(subject));
         }
-        let found = self.context.store.after_barriers(try_join_all(exports)).await?;
+        let found = self.context.store.read_after_barriers(try_join_all(exports)).await?;
         Ok(found.into_iter().flatten().collect())
     }
 

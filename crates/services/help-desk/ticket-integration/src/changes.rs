@@ -193,7 +193,7 @@ pub async fn list(
     }
     let mut cursor = start_of(context, request)?;
     let size = PAGE.size(request.page_size);
-    let read = |cell| store.after_barriers(read_cell(store, cell, cursor.of_cell(cell), size));
+    let read = |cell| store.read_after_barriers(read_cell(store, cell, cursor.of_cell(cell), size));
     let answers = store.ask_cells(read).await;
     if answers.found.is_empty() {
         answers.require_all()?;

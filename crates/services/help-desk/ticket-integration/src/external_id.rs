@@ -99,7 +99,7 @@ pub async fn claim(
     let own = reserve(context, home, &key).await?;
     let started = Instant::now();
     for _ in 0..LOOKS_MAX {
-        let look = |cell| store.after_barriers(usage_in(store, cell, &key));
+        let look = |cell| store.read_after_barriers(usage_in(store, cell, &key));
         let answers = store.ask_cells(look).await;
         if let Some(ticket_id) = answers.found.iter().find_map(|usage| usage.ticket_id.clone()) {
             return Ok(Claim::Taken(ticket_id));
