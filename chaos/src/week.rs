@@ -161,7 +161,7 @@ impl Week<'_> {
     }
 
     async fn live(&self, servers: &mut Servers<'_>, out: &Path) -> anyhow::Result<()> {
-        self.import_history(servers).await?;
+        Box::pin(self.prepare(servers)).await?;
         let worked = tokio::select! {
             biased;
             worked = self.work(servers, out) => worked,
@@ -174,7 +174,11 @@ impl Week<'_> {
         let probes = self.probes(servers);
         let places = probes.places(self);
         let reading = Box::pin(self.ledger().read_back(&places));
-        let (read, ()) = tokio::join!(reading, self.operator.run(&["verify"]));
+        let verifying = async {
+            self.operator.run(&["verify"]).await;
+            self.announce("`antiphon verify` has ended");
+        };
+        let (read, ()) = tokio::join!(reading, verifying);
         if self.checked("cannot read everything back", read).is_some() {
             self.announce("everything was read back");
         }
@@ -207,9 +211,23 @@ impl Week<'_> {
         self.dir.join("backups")
     }
 
-    /// Imports the history over a fast network, which only saves time.
-    async fn import_history(&self, servers: &Servers<'_>) -> anyhow::Result<()> {
+    /// Imports the history and signs the first shift in, over a fast network, which only saves time.
+    async fn prepare(&self, servers: &Servers<'_>) -> anyhow::Result<()> {
         servers.network.clear_impairments();
+        let admin = self.operator.admin();
+        tokio::try_join!(self.import_history(), self.company.hire(&admin))?;
+        // Indexing yields to all other work, so under load it could take much of the week.
+        let probes = self.probes(servers);
+        let indexing = probes.admins.iter().map(|admin| self.ledger().wait_until_indexed(admin));
+        self.checked("the search in the history", try_join_all(indexing).await);
+        self.announce("every node has indexed the history");
+        tokio::try_join!(self.company.start_first_shift(), self.operator.wait_until_healthy())?;
+        servers.network.restore_links();
+        self.announce("the first shift has signed in");
+        Ok(())
+    }
+
+    async fn import_history(&self) -> anyhow::Result<()> {
         let export = self.dir.join("history.jsonl");
         let tickets = self.company.size.tickets;
         let random = &self.office().random;
@@ -221,20 +239,17 @@ impl Week<'_> {
         let backups = self.backups().display().to_string();
         cli.require(&["backup", "configure", "--to", &backups, "--shared", "--every", "off"])
             .await?;
-        self.operator.wait_until_healthy().await?;
-        servers.network.restore_links();
         self.announce(&format!("{tickets} tickets are imported"));
         Ok(())
     }
 
-    /// Starts the people, lets every day pass, and waits for the last answers.
+    /// Starts the customers, lets every day pass, and waits for the last answers.
     async fn work(&self, servers: &mut Servers<'_>, out: &Path) -> anyhow::Result<()> {
         let admin = self.operator.admin();
         let sites = self.scenario.sites.len();
         let mut days = plan::days(self.scenario.seed, sites);
         // The browser is where it is hardest: at the site that will be lost.
         let site = days.iter().find_map(Day::lost_site).context("no site is lost")?;
-        self.company.hire(&admin).await?;
         let other_site = (site + 1) % sites;
         let (browser, grpc) = tokio::join!(
             Browser::start(servers.name, &admin, site, self.ledger(), out),

@@ -118,7 +118,7 @@ impl Company {
         })
     }
 
-    /// Adds the users of all agents, and signs the first shift in.
+    /// Adds the users of all agents.
     pub(super) async fn hire(&self, admin: &Admin) -> anyhow::Result<()> {
         let additions = (0..late_shift(&self.size).end).map(agent_name).map(|name| {
             let user =
@@ -126,6 +126,10 @@ impl Company {
             admin.change("auth.v1.UserService/AddUser", user)
         });
         stream::iter(additions).buffered(SIGN_INS_MAX).try_collect::<Vec<_>>().await?;
+        Ok(())
+    }
+
+    pub(super) async fn start_first_shift(&self) -> anyhow::Result<()> {
         self.sign_in(0..self.size.desks).await
     }
 

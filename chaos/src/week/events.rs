@@ -57,7 +57,16 @@ impl Week<'_> {
                 let customer = erased.context("no customer was chosen")?;
                 let erase = ["customer", "erase", customer, "--reason", "asked", "--yes"];
                 // An erasure continues by itself, so a repetition may find no profile.
-                self.operator.run_with(&erase, on_error("does not exist", Conclusion::Done)).await;
+                let is_gone = on_error("does not exist", Conclusion::Done);
+                let conclude = |error: &str| {
+                    if error.contains("continues by itself") {
+                        Conclusion::TooEarly
+                    } else {
+                        is_gone(error)
+                    }
+                };
+                self.operator.run_with(&erase, conclude).await;
+                self.announce("the customer is erased, and the purge begins");
                 let is_erasing = on_error("being erased", Conclusion::TooEarly);
                 self.operator.run_with(&["retention", "purge", "--wait"], is_erasing).await;
             }
@@ -137,6 +146,7 @@ impl Week<'_> {
             ensure!(Instant::now() < deadline, "no customer with a file has been served");
             sleep(POLL_INTERVAL).await;
         };
+        self.announce(&format!("{customer:?} will be erased"));
         self.ledger().before_erasure(customer, &self.probes(servers).places(self)).await
     }
 }

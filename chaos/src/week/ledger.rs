@@ -35,6 +35,7 @@ pub(crate) use self::read::Places;
 pub(crate) use self::record::{Act, Channel, CustomerId, DeskState, MessageId, Outcome, Subject};
 use self::record::{
     Action, Arrival, Customer, DeskChange, Digest, Event, Imported, Message, Outage, Record, Reply,
+    SECOND_US,
 };
 pub use self::verdict::WeekMetrics;
 use crate::run::print_event;
@@ -242,11 +243,13 @@ impl Ledger {
         self.record.lock().backup_us = Some(self.now_us());
     }
 
-    /// Returns true if a desk has shown a mail that has no answer yet.
+    /// Returns true if a desk has just shown a mail, so that its answer is about to be sent.
     pub(crate) fn is_mail_on_a_desk(&self) -> bool {
         let record = self.record.lock();
-        let is_mail = |id: &MessageId| record.channel_of(&record.messages[id.0]) == Channel::Mail;
-        record.unanswered().iter().any(|id| is_mail(id) && record.shown_us.contains_key(id))
+        let since_us = self.now_us().saturating_sub(SECOND_US);
+        record.shown_us.iter().any(|(id, shown_us)| {
+            *shown_us >= since_us && record.channel_of(&record.messages[id.0]) == Channel::Mail
+        })
     }
 
     /// Returns the number of requests without an answer, and of replies that have not arrived.

@@ -3,11 +3,13 @@
 //! Every probe also runs before the erasure, when it must find them. A probe of all customers' data
 //! must also find other customers each time.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::try_join_all;
 use platform::Compute;
 use serde_json::{Value, json};
 use tickets::v1::Ticket;
@@ -24,13 +26,30 @@ use crate::run::print_event;
 const SEARCH: &str = "tickets.v1.TicketService/SearchTickets";
 /// A shorter address, such as a messenger's number, occurs in a node's files by chance.
 const ADDRESS_BYTES_MIN: usize = 12;
-/// The time for a restored cluster to repeat the erasure, for which it can scan all tickets, or to purge.
-const RESTORED_PATIENCE: Duration = Duration::from_secs(180);
+/// The time for work that can read all tickets: to index them, to repeat an erasure, or to purge.
+const BULK_PATIENCE: Duration = Duration::from_secs(180);
+/// The last imported tickets, which together are in every cell.
+const LAST_IMPORTED: usize = 6;
 
 /// The name of each place in the API, and what it has of the customer.
 type Answers = Vec<(String, Vec<String>)>;
 
 impl Ledger {
+    /// Waits until a node's search finds the last imported tickets.
+    pub(crate) async fn wait_until_indexed(&self, admin: &Admin) -> anyhow::Result<()> {
+        let queries = {
+            let record = self.record.lock();
+            let last = record.imported.iter().rev().take(LAST_IMPORTED);
+            Vec::from_iter(last.map(|ticket| json!({"query": ticket.subject})))
+        };
+        for query in queries {
+            let search = async || admin.call(SEARCH, query.clone()).await;
+            let found = settle_within(BULK_PATIENCE, search, has_match).await?;
+            ensure!(has_match(&found), "{:?} answers {query} with {found}", admin.nodes);
+        }
+        Ok(())
+    }
+
     /// Finds a customer with every probe, and returns the ID of their profile.
     pub(crate) async fn before_erasure(
         &self,
@@ -40,11 +59,7 @@ impl Ledger {
         let admin = places.admins.first().context("no node is running")?;
         let erased = self.identify(customer, admin).await?;
         let profile_id = erased.profile_id.clone();
-        // Each node has its own search index, which follows the records.
-        let is_known = |answers: &Answers| answers.iter().all(|(_, traces)| !traces.is_empty());
-        for admin in places.admins {
-            settle(async || ask_api(admin, &erased).await, is_known).await?;
-        }
+        print_event(self.now_us(), "the search has found the customer's ticket");
         self.observed.lock().erased = Some(erased);
         self.look_for_erased(Phase::BeforeErasure, places).await?;
         Ok(profile_id)
@@ -63,7 +78,7 @@ impl Ledger {
         let mut words = own(&self.record.lock());
         let query = json!({"query": words.first().context("the customer has not written")?});
         let search = async || admin.call(SEARCH, query.clone()).await;
-        let found = settle(search, |found| found["matches"][0].is_object()).await?;
+        let found = settle(search, has_match).await?;
         let ticket_id = found["matches"][0]["ticket"]["ticketId"].as_str();
         let ticket_id = ticket_id.with_context(|| format!("no ticket matches {query}"))?.to_owned();
         let reader = Reader::new(admin)?;
@@ -87,24 +102,40 @@ impl Ledger {
         places: &Places<'_>,
     ) -> anyhow::Result<()> {
         let Some(erased) = self.observed.lock().erased.clone() else { return Ok(()) };
-        for admin in places.admins {
-            for (place, traces) in ask_api(admin, &erased).await? {
-                self.add_probe(phase, format!("{place} at {:?}", admin.nodes), traces, false);
-            }
+        let asking = places.admins.iter().map(|admin| self.probe_api(phase, admin, &erased));
+        tokio::try_join!(try_join_all(asking), self.probe_files(phase, places.dirs, &erased))?;
+        Ok(())
+    }
+
+    async fn probe_api(&self, phase: Phase, admin: &Admin, erased: &Erased) -> anyhow::Result<()> {
+        // Each node has its own search index, which follows the records.
+        let is_final = |answers: &Answers| {
+            phase != Phase::BeforeErasure || answers.iter().all(|(_, traces)| !traces.is_empty())
+        };
+        for (place, traces) in settle(async || ask_api(admin, erased).await, is_final).await? {
+            self.add_probe(phase, format!("{place} at {:?}", admin.nodes), traces, false);
         }
+        print_event(self.now_us(), &format!("{phase:?}: the API at {:?} was asked", admin.nodes));
+        Ok(())
+    }
+
+    async fn probe_files(
+        &self,
+        phase: Phase,
+        dirs: &[PathBuf],
+        erased: &Erased,
+    ) -> anyhow::Result<()> {
         // The harness must keep running meanwhile.
         let compute = Compute::threads(1)?;
-        for path in places.dirs {
+        for path in dirs {
             let mut scan = Scan::new(&erased.words)?;
             let root = path.clone();
             let scan = compute.run(move || scan.search_path(&root).map(|()| scan)).await?;
-            // A log must never have a customer's words, so there is nothing to find before.
-            if path.is_dir() || phase != Phase::BeforeErasure {
-                let is_blind = path.is_dir() && scan.other_markers == 0;
-                let traces = Vec::from_iter(scan.traces);
-                self.add_probe(phase, path.display().to_string(), traces, is_blind);
-            }
+            let is_blind = scan.other_markers == 0;
+            let traces = Vec::from_iter(scan.traces);
+            self.add_probe(phase, path.display().to_string(), traces, is_blind);
         }
+        print_event(self.now_us(), &format!("{phase:?}: the nodes' files were searched"));
         Ok(())
     }
 
@@ -115,21 +146,29 @@ impl Ledger {
     ) -> anyhow::Result<()> {
         let Some(erased) = self.observed.lock().erased.clone() else { return Ok(()) };
         let admin = places.admins.first().context("no node is running")?;
+        self.wait_until_indexed(admin).await?;
         let is_unknown = |answers: &Answers| answers.iter().all(|(_, traces)| traces.is_empty());
-        settle_within(RESTORED_PATIENCE, async || ask_api(admin, &erased).await, is_unknown)
-            .await?;
+        settle_within(BULK_PATIENCE, async || ask_api(admin, &erased).await, is_unknown).await?;
+        print_event(self.now_us(), "the restored cluster has indexed, and repeated the erasure");
+        tokio::try_join!(self.purge_restored(admin, places), self.probe_export(admin, &erased))?;
+        Ok(())
+    }
+
+    async fn purge_restored(&self, admin: &Admin, places: &Places<'_>) -> anyhow::Result<()> {
         let purge = async || {
             admin.change("retention.v1.RetentionService/StartPurge", json!({})).await?;
             admin.call("retention.v1.RetentionService/GetPurgeStatus", json!({})).await
         };
         let is_purged =
             |status: &Value| status["completed"] == status["started"] && status["dueWallMs"] == "0";
-        let status = settle_within(RESTORED_PATIENCE, purge, is_purged).await?;
+        let status = settle_within(BULK_PATIENCE, purge, is_purged).await?;
         ensure!(is_purged(&status), "the restored cluster does not purge: {status}");
         print_event(self.now_us(), "the restored cluster has purged");
-        self.look_for_erased(Phase::Restored, places).await?;
+        self.look_for_erased(Phase::Restored, places).await
+    }
 
-        let scan = search_export(admin, &erased).await?;
+    async fn probe_export(&self, admin: &Admin, erased: &Erased) -> anyhow::Result<()> {
+        let scan = search_export(admin, erased).await?;
         print_event(self.now_us(), "the export was searched");
         let place = "the export of everything".to_owned();
         let is_blind = scan.other_markers == 0;
@@ -141,6 +180,10 @@ impl Ledger {
         let probe = Probe { at_us: self.now_us(), phase, place, traces, is_blind };
         self.observed.lock().probes.push(probe);
     }
+}
+
+fn has_match(found: &Value) -> bool {
+    found["matches"][0].is_object()
 }
 
 /// Returns the calls that answer with something of the customer as long as they exist.
@@ -166,7 +209,12 @@ async fn ask_api(admin: &Admin, erased: &Erased) -> anyhow::Result<Answers> {
     for timeline in &erased.tickets {
         let ids = [timeline.id(), &erased.profile_id].map(|id| format!("\"{id}\""));
         for (method, request) in calls(erased, timeline) {
-            let response = admin.find(method, request).await?.to_string();
+            // An answer that leaves a cell out does not show that the customer is gone.
+            let is_complete = |response: &Value| response["missingCells"][0].is_null();
+            let find = async || admin.find(method, request.clone()).await;
+            let response = settle(find, is_complete).await?;
+            ensure!(is_complete(&response), "{method} leaves out {}", response["missingCells"]);
+            let response = response.to_string();
             let words = erased.words.iter().chain(&ids);
             let traces = words.filter(|word| response.contains(word.as_str())).cloned();
             answers.push((method.to_owned(), traces.collect()));

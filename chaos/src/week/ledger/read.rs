@@ -35,7 +35,7 @@ pub(crate) struct Places<'a> {
     /// A connection to each of `sites`, which knows only that site's node.
     pub(crate) admins: &'a [Admin],
     pub(crate) sites: &'a [String],
-    /// The nodes' data directories and log files.
+    /// Each node's directory, with its data and its log.
     pub(crate) dirs: &'a [PathBuf],
 }
 
