@@ -216,6 +216,9 @@ pub struct BenchSoakArgs {
     /// Messages per second, half from customers and half from agents.
     #[arg(long, default_value_t = 2_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub per_second: u32,
+    /// Size of each message. Large messages fill the nodes' caches with less CPU time.
+    #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    pub message_bytes: u32,
     /// Measurement time in seconds, after all clients have connected.
     #[arg(long, default_value_t = 1_800, value_parser = clap::value_parser!(u32).range(1..=43_200))]
     pub seconds: u32,

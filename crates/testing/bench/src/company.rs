@@ -35,6 +35,7 @@ use self::desk::Desk;
 use self::mailbox::Mailbox;
 use self::page::{Page, Site};
 use crate::args::{BenchCompanyArgs, BenchSoakArgs};
+use crate::closed_loop::TEXT_BYTES;
 use crate::soak::state::{Soak, SoakState};
 use crate::soak::{self, Minute, SoakReport, customer, round, routing_config};
 use crate::{format_latency, setup, usage};
@@ -243,6 +244,7 @@ async fn measure(
         customers: args.chats,
         agents: args.desks,
         per_second: messages_per_second(args),
+        message_bytes: TEXT_BYTES as u32,
         seconds: args.seconds,
         data: None,
         output: args.output,

@@ -196,7 +196,7 @@ pub async fn measure(
     setup_time: Duration,
 ) -> SoakReport {
     let (began, cpu_before) = (Instant::now(), cpu_s(cluster));
-    let setup_errors = soak.state().start(began);
+    let setup_errors = soak.state().start(began, args.message_bytes as usize);
     let sending = async {
         for number in 0..u64::from(args.per_second) * u64::from(args.seconds) {
             let due = soak.state().due(number);

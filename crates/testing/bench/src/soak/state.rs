@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 
 use super::routing_config::BOT_ACCOUNT_PREFIX;
-use crate::closed_loop::TEXT_BYTES;
 
 /// Timeout for a call, and for the first response on a stream.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -163,7 +162,7 @@ impl Soak {
             next_slot: 0,
             began: Instant::now(),
             per_second,
-            text: "The parcel was due on Monday. ".repeat(9)[..TEXT_BYTES].to_owned(),
+            text: String::new(),
             in_flight: BTreeSet::new(),
             acknowledged: BTreeSet::new(),
             last_id: 0,
@@ -229,8 +228,9 @@ fn slot_of(customer: &str) -> Option<usize> {
 
 impl SoakState {
     /// Starts the schedule at `now` and resets the counts. Returns the errors so far.
-    pub fn start(&mut self, now: Instant) -> BTreeMap<String, u64> {
+    pub fn start(&mut self, now: Instant, message_bytes: usize) -> BTreeMap<String, u64> {
         self.began = now;
+        self.text = "The parcel was due on Monday. ".chars().cycle().take(message_bytes).collect();
         self.activity = Activity::default();
         (self.customers.min, self.agents.min) = (self.customers.now, self.agents.now);
         std::mem::take(&mut self.errors)
