@@ -78,8 +78,13 @@ impl TestNode {
             executor: Executor::new("test", tokio::runtime::Handle::current()),
         };
         let (methods, health) = (edge.full_method_table(), Health::new().await);
-        let routes =
-            crate::routes(&edge, &methods, &health, std::sync::Arc::new(|_, _| false), access);
+        let routes = crate::routes(
+            &edge,
+            &methods,
+            &health,
+            std::sync::Arc::new(|_, _| Some(false)),
+            access,
+        );
         Self { edge, deps, routes, token }
     }
 
