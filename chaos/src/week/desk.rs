@@ -35,6 +35,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(90);
 const OVERTIME: Duration = Duration::from_secs(15);
 /// The most tasks that wait or run at a desk. Only a stalled desk reaches it.
 const TASKS_MAX: usize = 1_024;
+/// The index of the agent's own site among a page's addresses. It follows the public name.
+const OWN_SITE: usize = 1;
 
 /// One agent's page, from signing in until signing out.
 pub(super) struct Desk {
@@ -102,6 +104,7 @@ impl Desk {
             () = self.leave() => {}
             () = working.boxed() => {}
             never = page.connection.keep_probing() => match never {},
+            never = page.connection.keep_returning(OWN_SITE).boxed() => match never {},
         }
     }
 
@@ -272,8 +275,14 @@ impl Desk {
             "withArticles": true,
         });
         let method = "InboxPageService/GetThread";
-        let thread = self.page.company.call(&self.page.connection, method, request).await?;
-        let page = &thread["ticket"];
+        let person = &self.page.company;
+        let connection = &self.page.connection;
+        let ticket_request = request["ticket"].clone();
+        let mut page = person.call(connection, method, request).await?["ticket"].take();
+        // The thread omits a part that is late, and the console then reads it by itself.
+        if page.is_null() {
+            page = person.call(connection, "TicketService/GetTicket", ticket_request).await?;
+        }
         let ticket = &page["ticket"];
         if ticket["awaitsReply"] != true && work.unanswered().next().is_none() {
             return Ok(());

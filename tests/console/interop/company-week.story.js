@@ -14,6 +14,7 @@ const { LEDGER, CLUSTER_URL, ANTIPHON_TOKEN, ACCOUNT, AGENT: agent, AGENT_PASSWO
 const MESSAGES_PER_VISITOR = 10;
 const TYPING_MS = 4_000;
 const LOOK_INTERVAL_MS = 1_000;
+const FAILOVER_LOG_MS = 10_000;
 /** A page that has not recovered within this time has failed. DNS needs up to a minute. */
 const PATIENCE = { timeout: 90_000 };
 /** A visitor who sees no widget for this long leaves. Their browser may wait for a dead site for minutes. */
@@ -116,11 +117,28 @@ async function reportWidget(widget, customer) {
   }
 }
 
+/** Logs a page's failed requests and the answers that follow one, which show how it has changed sites. */
+function logFailovers(page) {
+  const startedMs = new WeakMap();
+  let failedMs = 0;
+  const describe = (request, outcome) =>
+    log(`${request.url()} ${outcome} at ${Date.now()}, after ${Date.now() - startedMs.get(request)} ms`);
+  page.on("request", (request) => startedMs.set(request, Date.now()));
+  page.on("requestfailed", (request) => {
+    failedMs = Date.now();
+    describe(request, `failed with ${request.failure()?.errorText}`);
+  });
+  page.on("response", (response) => {
+    if (Date.now() - failedMs < FAILOVER_LOG_MS) describe(response.request(), `returned ${response.status()}`);
+  });
+}
+
 /** Lets one visitor after another come to the website, until one of them sees the widget. */
 async function arrive(week, newPerson, website) {
   await expect(async () => {
     await week.shop?.context().close();
     week.shop = await newPerson();
+    logFailovers(week.shop);
     log("a visitor arrives");
     await week.shop.goto(website, { waitUntil: "commit" });
     await widgetOf(week.shop).getByRole("button", { expanded: false }).click(WIDGET_PATIENCE);

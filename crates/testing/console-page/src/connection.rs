@@ -48,6 +48,15 @@ const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 const HEAD_START: Duration = Duration::from_millis(500);
 /// How long a page avoids a node that was slow or did not answer, as long as there is another one.
 const AVOID_SLOW: Duration = Duration::from_secs(30);
+/// How often a page that is away sends a heartbeat to the agent's own site, as in `own-site.js`.
+const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(15);
+const RETURN_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long that site must have worked. Each return doubles this.
+const RETURN_WAIT_MIN: Duration = Duration::from_secs(30);
+const RETURN_WAIT_MAX: Duration = Duration::from_secs(480);
+/// How long a page must stay there for the wait to start at its minimum again.
+const STABLE_AFTER: Duration = Duration::from_secs(600);
+const HEARTBEAT_PATH: &str = "/antiphon.api.v1.AgentService/Heartbeat";
 const PROBE_PATH: &str = "/antiphon.console.v1.ConsoleService/GetConsoleInfo";
 const JSON: &str = "application/json";
 
@@ -93,6 +102,8 @@ pub struct Connection {
     serving: watch::Sender<usize>,
     answered_at: Mutex<Instant>,
     suspected: Notify,
+    /// The request of the latest heartbeat.
+    heartbeat: Mutex<Option<Bytes>>,
 }
 
 impl Connection {
@@ -126,6 +137,7 @@ impl Connection {
             serving: watch::Sender::new(0),
             answered_at: Mutex::new(Instant::now()),
             suspected: Notify::new(),
+            heartbeat: Mutex::default(),
         })
     }
 
@@ -149,7 +161,10 @@ impl Connection {
     }
 
     pub(crate) async fn unary(&self, method: &Method, request: &Value) -> Result<Bytes, Failure> {
-        let body = request.to_string().into();
+        let body = Bytes::from(request.to_string());
+        if method.path == HEARTBEAT_PATH {
+            *self.heartbeat.lock() = Some(body.clone());
+        }
         self.retry(http::Method::POST, &method.path, body, self.timing.patience).await
     }
 
@@ -219,6 +234,46 @@ impl Connection {
                 () = checking => {}
             }
         }
+    }
+
+    /// Returns to the agent's own site after a failover, once heartbeats succeed there. `own` is the
+    /// index of that site's address. The first address counts as that site until the page leaves it.
+    pub async fn keep_returning(&self, own: usize) -> Infallible {
+        let mut wait = RETURN_WAIT_MIN;
+        let mut checked_at = Instant::now();
+        let mut working_since = None;
+        let mut has_left = false;
+        loop {
+            sleep(RETURN_CHECK_INTERVAL).await;
+            has_left |= self.current() != 0;
+            if !has_left || self.current() == own {
+                working_since = None;
+                if checked_at.elapsed() >= STABLE_AFTER {
+                    wait = RETURN_WAIT_MIN;
+                }
+                continue;
+            }
+            checked_at = Instant::now();
+            if !self.takes_heartbeat(own).await {
+                working_since = None;
+            } else if checked_at - *working_since.get_or_insert(checked_at) >= wait {
+                working_since = None;
+                wait = RETURN_WAIT_MAX.min(2 * wait);
+                self.current.store(own, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Returns true if a copy of the latest heartbeat succeeds at `origin`.
+    async fn takes_heartbeat(&self, origin: usize) -> bool {
+        let Some(body) = self.heartbeat.lock().clone() else { return false };
+        let exchange = self.exchange(origin, http::Method::POST, HEARTBEAT_PATH, body);
+        let Ok(response) = timeout(RETURN_CHECK_TIMEOUT, exchange).await else {
+            // The connection may be dead, so the next check opens another.
+            *self.origins[origin].channel.lock() = None;
+            return false;
+        };
+        response.is_ok()
     }
 
     /// Runs the checks until the page has left an origin, and returns that origin and its probe.

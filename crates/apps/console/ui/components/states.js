@@ -143,7 +143,7 @@ export function PartialBanner({ cells, isSearch }) {
   if (cells.length === 0) return null;
   const names = { cells: cellNames(cells) };
   const text = isSearch ? t("partialSearch", names) : t("partial", names);
-  return html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${text}</p></div>`;
+  return html`<div class="banner warn missing-cells" role="status">${icon("triangle-alert")}<p>${text}</p></div>`;
 }
 
 /**

@@ -11,6 +11,7 @@ import { indicatorSender } from "../../lib/indicators.js";
 import { batch, effect, signal, untracked } from "../../lib/preact.js";
 import { load, save, storedSignal } from "../../lib/storage.js";
 import { createTicker } from "./heartbeat.js";
+import { OwnSite } from "./own-site.js";
 import { t } from "../messages.js";
 import { applyResponse, clearSession, until } from "./store.js";
 
@@ -40,6 +41,7 @@ export const session = signal(/** @type {Int64} */ ("0"));
 export const sessionError = signal(/** @type {ApiError | undefined} */ (undefined));
 
 const deviceId = newId();
+const ownSite = new OwnSite(connection);
 /** Stops the stream. Undefined while there is none. @type {AbortController | undefined} */
 let stream;
 /** The newest session that any of the user's tabs has seen. @type {import("../../lib/preact.js").Signal<Int64> | undefined} */
@@ -78,6 +80,7 @@ async function sendHeartbeat() {
   // Calls wait while the sign-in is expired, and must not pile up.
   if (heartbeatsInFlight >= 2) return;
   heartbeatsInFlight++;
+  if (session.peek() !== "0") void ownSite.check(load(siteKey(), ""), identity());
   await act("AgentService/Heartbeat", {}, { patienceMs: 4_000, timeoutMs: 4_000 }).catch(() => {});
   heartbeatsInFlight--;
 }
@@ -85,7 +88,7 @@ async function sendHeartbeat() {
 /** @param {api.AgentSessionWelcome} welcome */
 function onWelcome(welcome) {
   const site = welcome.agent?.site ?? "";
-  // After a failover, the page stays at the site that works.
+  // After a failover, the page stays at the site that works, until `ownSite` moves it back.
   if (session.value === "0" && site !== load(siteKey(), "")) connection.prefer(site);
   save(siteKey(), site);
   session.value = welcome.session;
