@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Makes the current schemas and record kinds the baseline for later changes. Run it for a release, and
-# before the first release also after a deliberate incompatible change.
+# Makes the current schemas and record kinds the baseline for later changes. Run it only for a release.
 #
 # Uses the build and the tools of `.ci/run`.
 set -euo pipefail
