@@ -33,6 +33,8 @@ use crate::recent::Recent;
 pub const WRITER_BYTES: usize = 32_000_000;
 /// The smallest buffer that tantivy accepts.
 const WRITER_BYTES_MIN: usize = 15_000_000;
+/// How much text may wait for a writer's thread. Tantivy limits only the number of documents.
+const QUEUED_BYTES_MAX: usize = 8 << 20;
 /// How much more a match in the title counts than one in the text.
 pub(crate) const TITLE_BOOST: f32 = 2.0;
 /// How much [`Index::open`] verifies. A slow disk reads it in a few seconds.
@@ -209,7 +211,7 @@ impl Index {
         writer.set_merge_policy(Box::new(BoundedMerges(self.unverified.clone())));
         // A commit that a crash interrupted leaves files whose names the next one may need.
         writer.garbage_collect_files().wait()?;
-        Ok(Writer { writer, index: self.clone() })
+        Ok(Writer { writer, index: self.clone(), queued_bytes: 0 })
     }
 
     /// Returns the text that was given to the last [`Writer::commit`]. Empty for a new index.
@@ -383,10 +385,13 @@ fn term_query(field: Field, text: &str) -> BoxedQuery {
 pub struct Writer {
     writer: IndexWriter,
     index: Index,
+    /// The size of the text that was added since the queue was last empty.
+    queued_bytes: usize,
 }
 
 impl Writer {
     /// Adds a document, and keeps any other with its ID. To replace one, [`Self::delete`] it first.
+    /// After every 8 MiB of text, it waits until that is indexed.
     pub fn add(&mut self, document: &Document<'_>) -> Result<(), Error> {
         let (fields, mut stored) = (self.index.fields, TantivyDocument::new());
         stored.add_text(fields.id, document.id);
@@ -397,6 +402,12 @@ impl Writer {
             stored.add_text(fields.filter, term);
         }
         self.writer.add_document(stored)?;
+        self.queued_bytes += document.title.len() + document.text.len();
+        if self.queued_bytes >= QUEUED_BYTES_MAX {
+            // This empties the queue, and publishes nothing.
+            self.writer.prepare_commit()?;
+            self.queued_bytes = 0;
+        }
         Ok(())
     }
 
@@ -410,13 +421,14 @@ impl Writer {
         let mut commit = self.writer.prepare_commit()?;
         commit.set_payload(checkpoint);
         commit.commit()?;
+        self.queued_bytes = 0;
         self.index.reload()
     }
 
     /// Rewrites every segment that has deleted documents, deletes the old files and closes the
     /// writer. Afterward, no file has a term that only a deleted document had.
     pub fn expunge(self) -> Result<(), Error> {
-        let Self { writer, index } = self;
+        let Self { writer, index, .. } = self;
         writer.wait_merging_threads()?;
         index.unverified.verify(&index.index, usize::MAX)?;
         let mut writer = index.writer()?.writer;
@@ -520,6 +532,24 @@ mod tests {
         assert!(!is_on_disk());
         assert_eq!(index.documents(), 7);
         assert_eq!(index.checkpoint().unwrap(), "2");
+    }
+
+    #[test]
+    fn long_documents_are_flushed_but_not_published_before_the_commit() {
+        let index = Index::in_memory().unwrap();
+        let mut writer = index.writer().unwrap();
+        let text = format!("bag{}", " ".repeat(QUEUED_BYTES_MAX / 2));
+        for id in ["a", "b"] {
+            writer.add(&Document { id, text: &text, ..Document::default() }).unwrap();
+        }
+        index.reload().unwrap();
+        assert_eq!(index.documents(), 0);
+
+        writer.delete("a");
+        writer.add(&Document { id: "c", text: "bag", ..Document::default() }).unwrap();
+        writer.commit("1").unwrap();
+        assert_eq!(index.documents(), 2);
+        assert_eq!(index.index.searchable_segment_ids().unwrap().len(), 2);
     }
 
     #[test]
