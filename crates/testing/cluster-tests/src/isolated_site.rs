@@ -313,6 +313,8 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
 async fn spooled_message_of_an_erased_customer_is_dropped() {
     let (env, _clock) = env_with_running_clock(111);
     let dev = formed(&env).await;
+    // An erasure covers only running cells, and a cell cannot start to run while a member is down.
+    timeout(WAIT, dev.all_cells_running()).await.expect("every cell runs");
     let client = client_of(&env, &dev.api_addresses()[..1]);
     let id = open_conversation(&client).await;
     let clock = dev.nodes()[0].service_context().env.clock.clone();
@@ -332,7 +334,7 @@ async fn spooled_message_of_an_erased_customer_is_dropped() {
         reason: "requested".to_owned(),
         ..Default::default()
     };
-    others.call(erase).await.unwrap();
+    assert_eq!(others.call(erase).await.unwrap().identities, 1, "the customer was found");
 
     let [sha] = restart_nodes(&env, [0]).await;
     let is_empty = async || (sha.inspector().spooled_messages() == 0).then_some(());
