@@ -77,6 +77,14 @@ async function waitForSamples({ api }) {
   await expect.poll(count, { timeout: 300_000 }).toBeGreaterThan(0);
 }
 
+/** Signs Mia in, and accepts the sample mail that waits for her, so that the next offer is a chat. */
+async function startShift(page, url) {
+  await signIn(page, url, "mia", "/inbox", DEMO_PASSWORD);
+  await goReady(page);
+  await acceptOffer(page);
+  await page.goBack();
+}
+
 /** Opens a conversation as a new visitor of the demo page. The result's `say` sends a message as that visitor. */
 async function openConversation(url, request, details) {
   const { token } = await apiClient(url)("AuthService/CreateVisitorToken", { account: "demo" });
@@ -99,8 +107,7 @@ async function addNote(page, text) {
 async function desk({ cluster, newPage }) {
   await waitForSamples(cluster);
   const page = await newPage();
-  await signIn(page, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
-  await goReady(page);
+  await startShift(page, cluster.urls.fra);
   const { token } = await apiClient(cluster.urls.fra)("AuthService/SignIn", { name: "mia", password: DEMO_PASSWORD });
   const mia = patient(apiClient(cluster.urls.fra, token));
   const later = [];
@@ -150,8 +157,7 @@ async function failover({ cluster, newPage }) {
   const options = (width) => ({ viewport: { width, height: 696 }, reducedMotion: "reduce" });
   // In a narrow window, the inbox shows only the open chat, so its text is legible in the README.
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
-  await signIn(desk, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
-  await goReady(desk);
+  await startShift(desk, cluster.urls.fra);
   await demo.goto(cluster.urls.fra);
   await button(demo, "Open the chat").click();
   const widget = widgetOf(demo);
