@@ -6,7 +6,7 @@ import { connect, createServer } from "node:net";
 import { acceptOffer, goReady, reply, textFile, transcript as deskTranscript } from "./support/desk.js";
 import { PASSWORD, createTeam, expect, newId, signIn, test } from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
-import { publishEmbedCode, send, transcript, widgetOf } from "./support/widget.js";
+import { addFile, publishEmbedCode, send, transcript, widgetOf } from "./support/widget.js";
 
 const RECOVERY_MS = 10_000;
 
@@ -71,8 +71,7 @@ for (const [fault, how] of Object.entries({ kill: "refuses connections", freeze:
       await idle.evaluate(() => window.Antiphon.logout());
 
       await test.step("files and other languages load", async () => {
-        await widget.locator("input[type=file]").setInputFiles(textFile("boarding.txt"));
-        await expect(widget.getByText("1 kB")).toBeVisible();
+        await addFile(widget, textFile("boarding.txt"));
         await send(widget, "customer 2");
         const file = deskTranscript(agent).getByRole("button", { name: /boarding\.txt/ });
         await Promise.all([agent.waitForEvent("download"), file.click()]);

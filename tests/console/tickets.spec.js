@@ -6,7 +6,7 @@ import { acceptOffer, attach, goReady, reply, textFile } from "./support/desk.js
 import { openSection } from "./support/details.js";
 import { HOSTILE, expect, expectAccessible, newId, railLink, signIn, test } from "./support/fixtures.js";
 import { choose, openRow, openView, rows, viewLink } from "./support/inbox.js";
-import { history, openWidget, send, transcript } from "./support/widget.js";
+import { addFile, history, openWidget, send, transcript } from "./support/widget.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const input = (scope, name) => scope.getByLabel(name, { exact: true });
@@ -123,8 +123,7 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
     await openRow(page, "Missing suitcase");
     await button(page, "Resolve").click();
     await expect(widget.getByText("a reply reopens your request")).toBeVisible();
-    await widget.locator("input[type=file]").setInputFiles(textFile("receipt.txt", "Blue suitcase"));
-    await expect(widget.getByRole("list", { name: "Files to send" })).toContainText("receipt.txt");
+    await addFile(widget, textFile("receipt.txt", "Blue suitcase"));
     await send(widget, "It has not arrived yet.");
     await acceptOffer(page);
     await expect(timeline(page)).toContainText("Status: Resolved → Open");

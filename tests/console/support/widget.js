@@ -92,6 +92,12 @@ export async function send(widget, text) {
   await composer.press("Enter");
 }
 
+/** Adds a file to the message, and waits until it is uploaded. Until then, the widget refuses to send the message. */
+export async function addFile(widget, file) {
+  await widget.locator("input[type=file]").setInputFiles(file);
+  await expect(widget.locator(".tray li").filter({ hasText: file.name })).toContainText(/\d [kM]B/);
+}
+
 /** Returns the list of messages and events. Each message's text is a `.message-text`. */
 export const transcript = (widget) => widget.getByRole("log");
 
