@@ -82,6 +82,15 @@ impl Attachments {
         Ok(Owner { cells: vec![cell], ..self.owner(address)? })
     }
 
+    /// Returns true if `cell`, in which an account's tickets stay after it moves, may store new bytes
+    /// for it. A restricted account is excluded, because its residency may be newer than the move,
+    /// and the cell may then have replicas at other sites.
+    fn may_use_former_cell(&self, address: &Address, cell: u32) -> Result<bool, Refusal> {
+        let residency = self.residency(&address.account)?;
+        let is_unrestricted = residency.is_some_and(|residency| residency.is_anywhere());
+        Ok(is_unrestricted && self.owner(address)?.cells.contains(&cell))
+    }
+
     /// Returns the grant for a file that has arrived through a channel.
     fn inbound_grant(&self, address: &Address) -> Result<Grant, Refusal> {
         let owner = Some(self.uploading_owner(address)?);
@@ -514,10 +523,9 @@ impl Files for Attachments {
         ticket_id: &str,
     ) -> Result<(), Refusal> {
         let owner = self.uploading_owner(address)?;
-        if owner.cells.contains(&cell) {
+        if owner.cells.contains(&cell) || self.may_use_former_cell(address, cell)? {
             return self.add_inline(writes, cell, &owner, file, ticket_id).await;
         }
-        // The account has moved, and the ticket has stayed.
         let mut description = content::describe_mail(&file.attachment.name);
         if let Some(known) = content::file_type(&file.attachment.content_type) {
             description.media_type = known.media_type;

@@ -2,6 +2,7 @@
 
 mod key_test;
 mod loss_test;
+mod moved_test;
 mod recording_test;
 mod slow_link_test;
 mod unsent_test;

@@ -1,0 +1,35 @@
+//! Tests of where a small body is stored after its account has moved from cell 1 to cell 2.
+
+use super::*;
+
+/// Moves the account, adds a body to a ticket in cell 1, and returns the body's cell and record.
+async fn reply_after_move(cluster: &Cluster) -> (u32, File) {
+    cluster.cluster.place_accounts(ACCOUNT, &[2, 1]);
+    let node = &cluster.nodes[0];
+    let ann = owner("ann");
+    let body = node.small_mail("body.html", &Bytes::from("<p>Hello</p>")).unwrap();
+    let mut writes = Transaction::default();
+    node.add_small(&mut writes, 1, &ann, &body, "T1-1").await.unwrap();
+    if !writes.is_empty() {
+        node.context.store.commit(1, writes).await.unwrap().unwrap();
+    }
+    assert_eq!(node.get(&ann, &body.attachment.id).await.unwrap().1, body.bytes);
+    node.find(&node.owner(&ann).unwrap(), &body.attachment.id).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_body_stays_with_its_ticket_after_the_account_has_moved() {
+    let cluster = Cluster::start();
+    let (cell, file) = reply_after_move(&cluster).await;
+    assert_eq!(cell, 1);
+    assert!(file.is_inline);
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_cell_stores_no_new_body_of_a_restricted_account() {
+    let cluster = Cluster::start();
+    cluster.restrict(&SITES);
+    let (cell, file) = reply_after_move(&cluster).await;
+    assert_eq!(cell, 2);
+    assert!(!file.is_inline);
+}
