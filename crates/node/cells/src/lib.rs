@@ -610,7 +610,7 @@ impl CellHost {
         wanted: impl Fn(&GroupView) -> bool,
     ) -> Option<GroupView> {
         for member in cell.voters() {
-            // A node has no connection to itself, so the request would time out.
+            // A node has no connection to itself.
             if member.0 == self.shared.deps.node {
                 continue;
             }

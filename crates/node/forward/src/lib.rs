@@ -276,8 +276,12 @@ impl Forwarder {
         }
     }
 
-    /// Returns the connection to a peer, waiting for one until `deadline`.
+    /// Returns the connection to a peer, waiting for one until `deadline`. A node has no
+    /// connection to itself.
     async fn wait_for_conn(&self, peer: u64, deadline: Instant) -> Option<Arc<ForwardConn>> {
+        if peer == self.shared.identity.node_id {
+            return None;
+        }
         self.link(peer).wait_for_conn(deadline).await
     }
 

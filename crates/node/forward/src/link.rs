@@ -390,6 +390,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn node_does_not_dial_itself() {
+        let mut fixture = ForwardFixture::new();
+        let forwarder = fixture.node(1, "c", None).await;
+        assert!(forwarder.node_status(1, Duration::from_secs(1)).await.is_none());
+        assert!(!forwarder.shared.links.lock().contains_key(&1));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn first_contact_is_awaited_until_it_happens_or_is_overdue() {
         let within = Duration::from_secs(5);
         let mut fixture = ForwardFixture::new();
