@@ -235,7 +235,7 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
         }
     });
     let ended = ended.await.expect("the stream ends in time");
-    assert_eq!(ended.reason(), proto_api::v1::ErrorReason::NotLeader);
+    assert_eq!(ended.reason(), proto_api::v1::ErrorReason::QuorumLost);
     assert_eq!(ended.endpoints.len(), 3);
     fourth.kill().await;
 }

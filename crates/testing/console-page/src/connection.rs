@@ -202,15 +202,19 @@ impl Connection {
                 let mut messages = self.watch(self.open(origin, method, &request())).await?;
                 loop {
                     let message = messages.next().await?;
-                    wire::interruption(&message).map_or(Ok(()), Err)?;
+                    if let Some(failure) = wire::interruption(&message) {
+                        // Only the leader has moved. A node that is cut off sends `interrupted` first.
+                        return if failure.reason == "NOT_LEADER" { Ok(()) } else { Err(failure) };
+                    }
                     self.origins[origin].answered.notify_waiters();
                     on_message(&message);
                 }
             };
-            let Err(failure): Result<Infallible, _> = self.while_serving(origin, reading).await;
+            let ended = self.while_serving(origin, reading).await;
             if opened_at.elapsed() > 2 * BACKOFF_MAX {
                 attempt = 0;
             }
+            let Err(failure) = ended else { continue };
             let Some(delay) = self.recover(&failure, origin, attempt) else { return failure };
             on_break(&failure);
             sleep(delay).await;
@@ -520,6 +524,7 @@ mod tests {
 
     use futures::{StreamExt as _, stream};
     use platform::Executor;
+    use serde_json::json;
     use tokio::runtime::Handle;
     use tonic::transport::Server;
 
@@ -529,12 +534,17 @@ mod tests {
     const FAR: usize = 1;
 
     /// Starts a node that takes 3 s for each request while `is_busy`, unless the path is `/quick`.
+    /// Its streams end after a leader change. The one at `/cut-off` is interrupted first.
     fn start_node(executor: &Executor, is_busy: Arc<AtomicBool>) -> client::BoxIo {
         let service = tower::service_fn(move |request: http::Request<Body>| {
             let is_slow = is_busy.load(Ordering::Relaxed) && request.uri().path() != "/quick";
+            let mut body = wire::envelope(&json!({"ended": {"reason": "ERROR_REASON_NOT_LEADER"}}));
+            if request.uri().path() == "/cut-off" {
+                body = [wire::envelope(&json!({"interrupted": {}})), body].concat();
+            }
             async move {
                 sleep(Duration::from_millis(if is_slow { 3_000 } else { 100 })).await;
-                Ok::<_, Infallible>(http::Response::new(Body::empty()))
+                Ok::<_, Infallible>(http::Response::new(Body::new(Full::new(Bytes::from(body)))))
             }
         });
         let (page, node) = tokio::io::duplex(64 * 1024);
@@ -558,6 +568,42 @@ mod tests {
         let probing = connection.clone();
         executor.spawn("probes", async move { probing.keep_probing().await }).detach();
         connection
+    }
+
+    /// Returns the page's origin after the stream at `path` has ended once.
+    async fn origin_after_stream(path: &str) -> usize {
+        let connection = connect(Arc::default());
+        let method = Method { name: String::new(), path: path.to_owned() };
+        let following = connection.follow(&method, &|| Value::Null, &|_| {}, &|_| {});
+        timeout(Duration::from_millis(150), following).await.unwrap_err();
+        connection.current()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_stays_after_a_leader_change_but_leaves_after_an_interruption() {
+        assert_eq!(origin_after_stream("/healthy").await, NEAR);
+        assert_eq!(origin_after_stream("/cut-off").await, FAR);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_returns_to_its_own_site_once_that_has_taken_heartbeats_for_a_while() {
+        let is_busy = Arc::new(AtomicBool::new(true));
+        let connection = connect(is_busy.clone());
+        connection.move_to(FAR);
+        connection.call("AgentService/Heartbeat", &json!({})).await.unwrap();
+        let checks = async {
+            sleep(4 * RETURN_WAIT_MIN).await;
+            is_busy.store(false, Ordering::Relaxed);
+            sleep(RETURN_WAIT_MIN).await;
+            assert_eq!(connection.current(), FAR);
+            sleep(2 * RETURN_CHECK_INTERVAL).await;
+            assert_eq!(connection.current(), NEAR);
+        };
+        tokio::select! {
+            biased;
+            never = connection.keep_returning(NEAR) => match never {},
+            () = checks => {}
+        }
     }
 
     #[tokio::test(start_paused = true)]

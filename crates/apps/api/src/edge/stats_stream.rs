@@ -150,10 +150,11 @@ fn draining_end() -> StreamEnded {
     }
 }
 
-/// Builds the final message for when no node with a replica responds.
+/// Builds the final message for when no node with a replica responds. The reason is not
+/// `NOT_LEADER`, because pages would then stay at this node.
 fn unreachable_end() -> StreamEnded {
     StreamEnded {
-        reason: ErrorReason::NotLeader.into(),
+        reason: ErrorReason::QuorumLost.into(),
         retry_after_ms: limits::RETRY_LEADER_MS,
         ..StreamEnded::default()
     }

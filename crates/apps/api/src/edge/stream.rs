@@ -339,8 +339,10 @@ impl<K: StreamKind> ClientResponseStream<K> {
             EdgeStreamEvent::Leader(Some(StreamResponse::Message(message))) => {
                 return self.on_leader_message(*message);
             }
-            EdgeStreamEvent::Leader(Some(StreamResponse::Failed(refusal))) => self.end(*refusal),
-            EdgeStreamEvent::Leader(None) => self.end(not_leader(None)),
+            EdgeStreamEvent::Leader(Some(StreamResponse::Failed(refusal))) => {
+                self.end(Some(*refusal));
+            }
+            EdgeStreamEvent::Leader(None) => self.end(None),
             EdgeStreamEvent::Refused(refused) => return Some(self.kind.on_local_response(refused)),
             EdgeStreamEvent::Violated | EdgeStreamEvent::DrainTimeout => self.end_on_signal(),
             EdgeStreamEvent::Draining => {
@@ -393,7 +395,7 @@ impl<K: StreamKind> ClientResponseStream<K> {
     fn end_on_signal(&mut self) {
         match self.permit.signal.violation().cloned() {
             Some(refusal) => self.fail(refusal),
-            None => self.end(node_draining(&self.edge.cluster().node_name())),
+            None => self.end(Some(node_draining(&self.edge.cluster().node_name()))),
         }
     }
 
@@ -413,8 +415,10 @@ impl<K: StreamKind> ClientResponseStream<K> {
     }
 
     /// Ends the stream with the reason, endpoints and cursor that the client needs to resume on
-    /// another node.
-    fn end(&mut self, mut refusal: Refusal) {
+    /// another node. `reported` is `None` if the connection to the leader was lost.
+    fn end(&mut self, reported: Option<Refusal>) {
+        let is_leader_lost = reported.is_none();
+        let mut refusal = reported.unwrap_or_else(|| not_leader(None));
         // A draining node transfers its leaderships first. Report the drain, which is the real
         // cause, rather than `NOT_LEADER`.
         if refusal.reason() == ErrorReason::NotLeader && self.edge.cluster().draining() {
@@ -428,10 +432,14 @@ impl<K: StreamKind> ClientResponseStream<K> {
         }
         self.source = UpstreamState::Finished;
         self.flush_refusals();
-        if matches!(
-            reason,
-            ErrorReason::NotLeader | ErrorReason::QuorumLost | ErrorReason::OutcomeUnknown
-        ) {
+        let is_interrupted = match reason {
+            // Pages leave a node that reports an interruption. If the former leader itself reported
+            // the change, this node is not cut off, so it reports none.
+            ErrorReason::NotLeader => is_leader_lost,
+            ErrorReason::QuorumLost | ErrorReason::OutcomeUnknown => true,
+            _ => false,
+        };
+        if is_interrupted {
             let since_ms =
                 u64::try_from(self.last_response_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             let interrupted = self.kind.on_local_response(K::interrupted(since_ms));

@@ -265,8 +265,8 @@ export class Connection {
           onResponse(response);
         });
         if (signal.aborted) return;
-        if (!error) continue;
         if (Date.now() - openedMs > 2 * BACKOFF_MAX_MS) attempt = 0;
+        if (!error) continue;
         const delayMs = await this.#recover(error, url, token, attempt);
         if (delayMs === undefined) throw error;
         setBroken(true);
@@ -280,7 +280,7 @@ export class Connection {
   }
 
   /**
-   * Reads one attempt of a stream, and returns why it failed, or undefined if it is moving.
+   * Reads one attempt of a stream, and returns why it failed, or undefined if it or its leader is moving.
    * @param {string} url @param {string} method @param {unknown} request @param {AbortSignal} signal
    * @param {(response: any) => void} onResponse
    */
@@ -301,6 +301,8 @@ export class Connection {
         if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
         if (response.ended) {
           const reason = response.ended.reason.replace("ERROR_REASON_", "");
+          // A node that is cut off sends `interrupted` first.
+          if (reason === "NOT_LEADER") return undefined;
           return new ApiError({
             reason,
             message: reason,

@@ -336,6 +336,17 @@ async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() 
 }
 
 #[tokio::test]
+async fn leader_change_ends_the_stream_without_an_interruption() {
+    let mut stream = attached(3).await;
+    let handed_over = StreamResponse::Failed(Box::new(errors::not_leader(None)));
+    stream.leader.down.try_send(handed_over).expect("has capacity");
+    let CustomerResponse::Ended(ended) = stream.next_response().await else {
+        panic!("not the end")
+    };
+    assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NotLeader, 3));
+}
+
+#[tokio::test]
 async fn a_slow_reader_is_dropped_with_its_cursor() {
     let mut stream = attached(3).await;
     for sequence in 4..=6 {
