@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use cli_core::OutputFormat;
 
+use crate::closed_loop::TEXT_BYTES;
+
 /// Run Antiphon's benchmarks on this machine.
 #[derive(Debug, Parser)]
 #[command(name = "antiphon-bench", version)]
@@ -217,7 +219,7 @@ pub struct BenchSoakArgs {
     #[arg(long, default_value_t = 2_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub per_second: u32,
     /// Size of each message. Large messages fill the nodes' caches with less CPU time.
-    #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    #[arg(long, default_value_t = TEXT_BYTES as u32, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub message_bytes: u32,
     /// Measurement time in seconds, after all clients have connected.
     #[arg(long, default_value_t = 1_800, value_parser = clap::value_parser!(u32).range(1..=43_200))]
