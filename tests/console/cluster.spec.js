@@ -97,6 +97,20 @@ test("a replica that is being copied shows its progress, and is not relied on", 
   await expectAccessible(page, "cluster-transfer");
 });
 
+test("busy nodes that send no status are not shown as down", async ({ page, cluster }) => {
+  const json = await cluster.api("ClusterService/GetStatus");
+  const silent = json.nodes.filter(({ node }) => node !== json.answeredBy);
+  for (const node of silent) node.reachable = false;
+  json.health = "HEALTH_DEGRADED";
+  json.problems = silent.map(({ node }) => `node ${node} is not reachable`);
+  await page.route(/ClusterService\/GetStatus$/, (route) => route.fulfill({ json }));
+  await signIn(page, cluster.url, "admin", "/cluster");
+  await expect(summary(page)).toContainText("are unreachable. All customers are being served.");
+  await expect(page.getByText("Down", { exact: true })).toHaveCount(0);
+  await expect(region(page, "Raft groups")).not.toContainText("No leader");
+  await expectAccessible(page, "cluster-busy");
+});
+
 test("an admin changes the timing profile", async ({ page, ownCluster: { url, api } }) => {
   await signIn(page, url, "admin", "/cluster");
   await page.getByRole("button", { name: "Change timing profile" }).click();

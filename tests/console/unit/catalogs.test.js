@@ -89,6 +89,12 @@ test("every English text is used", () => {
   assert.deepEqual(unused, []);
 });
 
+test("a text about missing data says whose data it is, and does not blame the cell's home site", () => {
+  for (const key of ["partial", "partialSearch"]) {
+    assert.match(textsOf("en").get(`components.common.${key}`), /data (is missing )?for \{\{cells\}\}/);
+  }
+});
+
 test("every value of a generated enum has an English label", () => {
   const keys = new Set([...textsOf("en").keys()].map((key) => key.split(".").at(-1)));
   // Methods and custom fields have their own names. The type check covers the short names that reports use.

@@ -5,8 +5,10 @@ import { test } from "node:test";
 
 import {
   groupsWithoutQuorum,
+  isLed,
   isRecovering,
   nextFailures,
+  sitesOf,
   situationOf,
 } from "../../../crates/apps/console/ui/cluster/health.js";
 
@@ -27,10 +29,42 @@ test("the worst condition describes the cluster", () => {
   assert.deepEqual(situationOf(statusWith("fra", "sin")), { kind: "noQuorum", groups: ["c1"] });
 });
 
-test("nodes that send no status but still replicate have not lost their quorum", () => {
-  const status = { ...statusWith("fra", "sin"), health: "HEALTH_DEGRADED" };
-  status.groups[0].members[2].reachable = true;
-  assert.deepEqual(situationOf(status), { kind: "siteDown", sites: ["fra", "sin"] });
+/** Returns the status of a cluster that serves although two sites send no status. Raft hears from the `heard` nodes. */
+function servingWith(silentSites, heard) {
+  const status = { ...statusWith(...silentSites), health: "HEALTH_DEGRADED" };
+  for (const member of status.groups[0].members) member.reachable = heard.includes(member.node);
+  return status;
+}
+
+const conditions = (status) => sitesOf(status).map(({ condition }) => condition);
+
+test("a site that sends no status is down only if the leader does not hear from it either", () => {
+  const busy = servingWith(["fra", "iad"], ["fra-1", "iad-1", "sin-1"]);
+  assert.deepEqual(conditions(busy), ["degraded", "degraded", "healthy"]);
+  assert.deepEqual(situationOf(busy), { kind: "nodeDown", nodes: ["fra-1", "iad-1"] });
+
+  const lost = servingWith(["fra", "iad"], ["iad-1", "sin-1"]);
+  assert.deepEqual(conditions(lost), ["down", "degraded", "healthy"]);
+  assert.deepEqual(situationOf(lost), { kind: "siteDown", sites: ["fra"] });
+});
+
+test("a leader that sends no status leads while a follower hears from it", () => {
+  const busy = servingWith(["fra", "sin"], ["iad-1", "sin-1"]);
+  assert.equal(isLed(busy, busy.groups[1]), true);
+  assert.equal(sitesOf(busy)[2].leads, 2);
+
+  const lost = statusWith("sin");
+  assert.equal(isLed(lost, lost.groups[1]), false);
+  assert.equal(sitesOf(lost)[2].leads, 0);
+});
+
+test("while every leader is busy, another silent site is down only if it is recorded as down", () => {
+  const status = servingWith(["fra", "sin"], ["iad-1", "sin-1"]);
+  assert.deepEqual(conditions(status), ["degraded", "healthy", "degraded"]);
+  assert.deepEqual(situationOf(status), { kind: "nodeDown", nodes: ["fra-1", "sin-1"] });
+
+  status.stats = { sites: [{ site: "fra", state: "SITE_STATE_DOWN" }] };
+  assert.deepEqual(conditions(status), ["down", "healthy", "degraded"]);
 });
 
 test("a site that is recorded as down is recovering once one of its own nodes answers", () => {

@@ -139,6 +139,12 @@ fn nodes_by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::No
     sites
 }
 
+/// Returns true if Raft hears from the node in this group. A starting or busy node can lead and vote
+/// without sending its status.
+fn is_heard(group: &api::GroupView, node: &str) -> bool {
+    group.members.iter().any(|member| member.node == node && member.reachable)
+}
+
 /// Renders one row per site. Sites with unreachable nodes come first.
 pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let stats = status.stats.clone().unwrap_or_default();
@@ -155,8 +161,11 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         let kpis = view.kpis.clone().unwrap_or_default();
         let recent = kpis.recent.unwrap_or_default();
         let level = recent.accepted_in_time.unwrap_or_default();
+        let takes_part =
+            |node: &&api::NodeView| status.groups.iter().any(|group| is_heard(group, &node.node));
         let state = match (view.state(), up) {
             (api::SiteState::Isolated, _) => terminal.bad("x ISOLATED"),
+            (_, 0) if nodes.iter().any(takes_part) => terminal.warn("! degraded"),
             (_, 0) => terminal.bad("x DOWN"),
             (api::SiteState::Down, _) => terminal.warn("! recovering"),
             (api::SiteState::Draining, _) => terminal.warn("! draining"),
@@ -257,10 +266,12 @@ fn raft_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     ]);
     for group in &status.groups {
         // Followers name a lost leader until they elect another, and know nothing about each other.
-        let is_lost = status.nodes.iter().any(|node| node.node == group.leader && !node.reachable);
+        let is_silent =
+            status.nodes.iter().any(|node| node.node == group.leader && !node.reachable);
         let (leader, lag) = match group.leader.as_str() {
             "" => (terminal.bad("x none"), "?".to_owned()),
-            leader if is_lost => (terminal.bad(&format!("x {leader}")), "?".to_owned()),
+            leader if is_silent && is_heard(group, leader) => (leader.to_owned(), "?".to_owned()),
+            leader if is_silent => (terminal.bad(&format!("x {leader}")), "?".to_owned()),
             leader => (leader.to_owned(), format_lag(group)),
         };
         table.add_row([
@@ -375,6 +386,15 @@ mod tests {
         }];
         let text = raft_section(&status, Terminal::plain());
         assert!(text.contains("x fra-n1") && !text.contains("unreachable"), "{text}");
+    }
+
+    #[test]
+    fn leader_that_sends_no_status_is_not_down_while_raft_hears_from_it() {
+        let mut status = degraded();
+        status.groups[0].leader = "fra-n1".into();
+        status.groups[0].members[1].reachable = true;
+        let text = render(&status, true, Terminal::plain());
+        assert!(!text.contains("x DOWN") && !text.contains("x fra-n1"), "{text}");
     }
 
     #[test]

@@ -60,7 +60,7 @@ function ConnectionBanner() {
       hasRecovered &&
       !isReconnecting &&
       html`<div class="banner ok">${icon("circle-check")}
-        <p><strong>${t("reconnected", { site })}</strong> <span class="up-to-date">${t("reconnectedText")}</span></p></div>`
+        <p><strong>${t("reconnected", { site })}</strong></p></div>`
     }
     ${
       isOutdated &&

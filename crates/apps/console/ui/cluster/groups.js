@@ -22,7 +22,8 @@ function Transfer({ transfer }) {
 function Vote({ group, node }) {
   const member = group.members.find((candidate) => candidate.node === node.node);
   if (!member) return html`<span class="vote none">${t("noReplica")}</span>`;
-  if (!node.reachable) return html`<span class="vote bad">${icon("unplug", "s")}${t("unreachable")}</span>`;
+  if (!node.reachable && !member.reachable)
+    return html`<span class="vote bad">${icon("unplug", "s")}${t("unreachable")}</span>`;
   if (member.halted) return html`<span class="vote bad">${icon("circle-x", "s")}${t("halted")}</span>`;
   if (member.node === group.leader) return html`<span class="vote leader">${icon("crown", "s")}${t("leader")}</span>`;
   if (member.transfer) return html`<${Transfer} transfer=${member.transfer} />`;

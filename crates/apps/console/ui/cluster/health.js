@@ -33,9 +33,14 @@ export function findNode(status, name) {
   return status.nodes.find(({ node }) => node === name);
 }
 
-/** Returns true if the group has a reachable leader. Followers still name a lost leader until they elect another. @param {Status} status @param {api.GroupView} group */
+/** Returns true if Raft hears from the node in this group. A starting or busy node can lead and vote without sending its status. @param {api.GroupView} group @param {string} name */
+function isHeard(group, name) {
+  return group.members.some(({ node, reachable }) => node === name && reachable);
+}
+
+/** Returns true if the group has a working leader. Followers still name a lost leader until they elect another. @param {Status} status @param {api.GroupView} group */
 export function isLed(status, group) {
-  return findNode(status, group.leader)?.reachable ?? false;
+  return findNode(status, group.leader)?.reachable || isHeard(group, group.leader);
 }
 
 /** Returns the names of the groups that these nodes lead. @param {Status} status @param {api.NodeView[]} nodes */
@@ -51,11 +56,20 @@ export function isRecovering(nodes, view) {
   return view?.state === "SITE_STATE_DOWN" && nodes.some((node) => node.site === view.site && node.reachable);
 }
 
-/** @param {api.NodeView[]} nodes @param {api.SiteView | undefined} view @returns {Condition} */
-function conditionOf(nodes, view) {
+/** Returns true if a site is lost, and not just starting or busy. @param {Status} status @param {api.NodeView[]} nodes @param {api.SiteView | undefined} view */
+function isDown(status, nodes, view) {
+  const { groups } = status;
+  if (nodes.some(({ node, reachable }) => reachable || groups.some((group) => isHeard(group, node)))) return false;
+  // Followers know nothing about each other, so the recorded state decides while every leader is busy.
+  const areLeadersBusy = groups.every((group) => isLed(status, group) && !findNode(status, group.leader)?.reachable);
+  return !areLeadersBusy || view?.state === "SITE_STATE_DOWN";
+}
+
+/** @param {Status} status @param {api.NodeView[]} nodes @param {api.SiteView | undefined} view @returns {Condition} */
+function conditionOf(status, nodes, view) {
   const reachable = nodes.filter((node) => node.reachable).length;
   if (view?.state === "SITE_STATE_ISOLATED") return "isolated";
-  if (reachable === 0) return "down";
+  if (isDown(status, nodes, view)) return "down";
   if (view?.drained) return "drained";
   if (isRecovering(nodes, view)) return "recovering";
   if (reachable < nodes.length || view?.state === "SITE_STATE_DEGRADED") return "degraded";
@@ -64,6 +78,7 @@ function conditionOf(nodes, view) {
 
 /** Returns the sites in a fixed order, so that a card never moves. @param {Status} status @returns {Site[]} */
 export function sitesOf(status) {
+  const led = status.groups.filter((group) => isLed(status, group));
   return [...new Set(status.nodes.map(({ site }) => site))].map((id) => {
     const nodes = status.nodes.filter(({ site }) => site === id);
     const view = status.stats?.sites.find(({ site }) => site === id);
@@ -71,11 +86,8 @@ export function sitesOf(status) {
       id,
       nodes,
       view,
-      condition: conditionOf(nodes, view),
-      leads: groupsLedBy(
-        status,
-        nodes.filter((node) => node.reachable),
-      ).length,
+      condition: conditionOf(status, nodes, view),
+      leads: led.filter(({ leader }) => nodes.some(({ node }) => node === leader)).length,
     };
   });
 }
@@ -143,11 +155,7 @@ export function situationOf(status) {
     status.nodes.filter(test).map(({ node }) => node);
   // A node that is too busy to send its status can still lead and vote, so only the server knows whether a quorum is lost.
   const stopped = status.health === "HEALTH_DOWN" ? groupsWithoutQuorum(status, []) : [];
-  const hearsLeader = (/** @type {api.GroupView} */ { members, leader }) =>
-    members.some(({ node, reachable }) => node === leader && reachable);
-  const leaderless = status.groups
-    .filter((group) => !isLed(status, group) && !hearsLeader(group))
-    .map(({ group }) => group);
+  const leaderless = status.groups.filter((group) => !isLed(status, group)).map(({ group }) => group);
   const halted = status.groups
     .filter(({ members }) => members.some((member) => member.halted))
     .map(({ group }) => group);

@@ -138,12 +138,16 @@ export function whenLoaded({ data, error, reload }, render) {
   <//>`;
 }
 
-/** Names the cells whose data is missing, or shows nothing. @param {{cells: string[], isSearch?: boolean}} props */
+/**
+ * Says whose data is missing, or shows nothing. A cell is named after its home site but can be led from another, so the
+ * text does not say that the named sites have failed.
+ * @param {{cells: string[], isSearch?: boolean}} props
+ */
 export function PartialBanner({ cells, isSearch }) {
   if (cells.length === 0) return null;
   const names = { cells: cellNames(cells) };
   const text = isSearch ? t("partialSearch", names) : t("partial", names);
-  return html`<div class="banner warn missing-cells" role="status">${icon("triangle-alert")}<p>${text}</p></div>`;
+  return html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${text}</p></div>`;
 }
 
 /**
