@@ -27,6 +27,20 @@ async function loseResponse(frame, method) {
   };
 }
 
+/** Holds back the frame's new calls to `method`, and returns a function that releases them. */
+async function holdCalls(frame, method) {
+  const hold = await frame.evaluateHandle((method) => {
+    const released = Promise.withResolvers();
+    const realFetch = window.fetch;
+    window.fetch = async (url, options) => {
+      if (String(url).endsWith(method)) await released.promise;
+      return realFetch(url, options);
+    };
+    return released;
+  }, method);
+  return () => hold.evaluate((released) => released.resolve());
+}
+
 test("a conversation continues after kill -9 of the site that both pages use @gate", async ({
   page: agent,
   newPerson,
@@ -51,14 +65,20 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
     await expect(agent.getByRole("button", { name: "Ticket status: Open" })).toBeVisible();
 
     // Each side has one message that is stored but not acknowledged, and one that is waiting behind it.
+    const widgetFrame = customer.mainFrame().childFrames()[0];
     const lost = [
-      await loseResponse(customer.mainFrame().childFrames()[0], "ConversationService/Send"),
+      await loseResponse(widgetFrame, "ConversationService/Send"),
       await loseResponse(agent.mainFrame(), "AgentService/Reply"),
     ];
     await send(widget, "customer 2");
     await attach(agent, textFile("ticket.txt"));
     await reply(agent, "agent 2");
     expect(await Promise.all(lost.map(({ hasCommitted }) => hasCommitted()))).toEqual([true, true]);
+    // The banners disappear when the streams reopen, which could otherwise happen before the test has looked.
+    const releases = [
+      await holdCalls(widgetFrame, "ConversationService/StreamConversation"),
+      await holdCalls(agent.mainFrame(), "AgentService/AgentSession"),
+    ];
     await cluster.kill("fra");
     await Promise.all(lost.map(({ reset }) => reset()));
     const banner = agent.getByRole("status", { name: "Connection" });
@@ -66,6 +86,7 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
       expect(banner).toContainText("Reconnecting through"),
       expect(widget.getByText(/Reconnecting/)).toBeVisible(),
     ]);
+    await Promise.all(releases.map((release) => release()));
     await Promise.all([send(widget, "customer 3"), reply(agent, "agent 3")]);
 
     await expect(widgetTranscript(widget)).toContainText("agent 3");

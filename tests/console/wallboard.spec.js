@@ -203,7 +203,9 @@ test("the figures equal the report's, and a supervisor acts on the alerts @gate"
     await expect(page.getByRole("dialog")).toContainText("open conversations return to their queues");
     await confirm(page, "Sign out");
     await expect(region(page, "Agents")).toContainText("0 of 3 signed in");
-    expect([(await ada()).session, (await queueView()).waiting]).toEqual(["0", 2]);
+    expect((await ada()).session).toBe("0");
+    // The conversations are in another cell, which requeues them only when the agent's cell has told it.
+    await expect.poll(async () => (await queueView()).waiting).toBe(2);
   });
 
   const { entries } = await api("AuditService/ListAuditEntries", {
