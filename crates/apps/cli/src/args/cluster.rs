@@ -402,7 +402,7 @@ pub struct DrillSiteArgs {
 
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// Name of the node or site to drain.
+    /// Name of the node for `node drain`, or of the site for `site drain`.
     pub name: String,
     /// Reason for the drain. It is recorded and shown to other users.
     #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = parse_reason)]
@@ -413,7 +413,7 @@ pub struct DrainArgs {
 
 #[derive(Debug, Args)]
 pub struct ResumeArgs {
-    /// Name of the node or site to resume.
+    /// Name of the node for `node resume`, or of the site for `site resume`.
     pub name: String,
     #[command(flatten)]
     pub idempotency: IdempotencyArgs,
