@@ -106,9 +106,8 @@ impl ServiceContext {
     /// # Errors
     /// Returns a failure to reach the leader of the credential's group.
     pub async fn revoke_credential(&self, credential: &Credential) -> Result<(), Refusal> {
-        // The credentials of an abandoned cell open nothing. A node that is starting knows no cells.
-        let cells = self.store.cells();
-        if !credential.is_for_staff() && !cells.is_empty() && !cells.contains(&credential.group) {
+        // The credentials of an abandoned cell open nothing.
+        if !credential.is_for_staff() && self.store.lacks_cell(credential.group) {
             return Ok(());
         }
         let revoked = RevokedCredential { id: credential.record_id(), wall_ms: self.now_ms() };

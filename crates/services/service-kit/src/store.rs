@@ -79,6 +79,15 @@ impl Store {
         cells
     }
 
+    /// Returns true if a cell that an ID names does not exist, or was abandoned.
+    ///
+    /// Use this instead of searching [`Self::cells`]. A new cell serves before it is listed there, and
+    /// a node that is starting lists none; its reads then tell the caller to retry.
+    pub fn lacks_cell(&self, cell: u32) -> bool {
+        let cells = self.cells();
+        !cells.is_empty() && !cells.contains(&cell) && self.replica(cell).is_none()
+    }
+
     /// Returns this node's replica of a group, if it has one.
     pub fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
         self.records.replica(group)

@@ -244,3 +244,15 @@ async fn vault_stores_no_plaintext_and_reads_without_a_quorum() {
     memory.groups[0].set_quorum(false);
     assert_eq!(context.vault.get("secret/smtp"), Ok(Some(b"hunter2".to_vec())));
 }
+
+#[tokio::test]
+async fn cell_that_serves_before_it_is_listed_is_not_taken_for_a_missing_one() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    *memory.running.lock() = vec![CONTROL_GROUP, 2];
+    assert!(!context.store.lacks_cell(1));
+    assert!(context.store.lacks_cell(3));
+
+    let credential = crate::Credential::new(1, &["link"]);
+    context.revoke_credential(&credential).await.unwrap();
+    assert_eq!(context.is_revoked(&credential).await, Ok(true));
+}

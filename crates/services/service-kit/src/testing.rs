@@ -89,6 +89,8 @@ impl RecordReplica for CellReplica {
 pub struct MemoryStore {
     /// The groups, by number.
     pub groups: [Arc<MemoryGroup>; 3],
+    /// The groups that are listed as running. The others serve all the same, as a new cell does.
+    pub running: Mutex<Vec<u32>>,
     clock: Arc<dyn WallClock>,
     has_cell_replicas: bool,
     /// The transactions that were attached to calls. A call carries a position in this list.
@@ -105,7 +107,7 @@ impl MemoryStore {
 #[async_trait::async_trait]
 impl RecordStore for MemoryStore {
     fn groups(&self) -> Vec<u32> {
-        vec![0, 1, 2]
+        self.running.lock().clone()
     }
 
     async fn query(
@@ -287,6 +289,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
     };
     let memory = Arc::new(MemoryStore {
         groups: std::array::from_fn(group),
+        running: Mutex::new(vec![0, 1, 2]),
         clock: env.clock.clone(),
         has_cell_replicas: true,
         attached: Mutex::default(),

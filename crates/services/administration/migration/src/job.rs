@@ -230,12 +230,10 @@ impl Service {
     pub(crate) async fn job(&self, import_id: &str) -> Result<Stored<Job>, Refusal> {
         let store = &self.context.store;
         let cell = cell_of(import_id)?;
-        let cells = store.cells();
-        if cells.is_empty() || cells.contains(&cell) {
-            store.existing(cell, import_id).await
-        } else {
-            Err(not_found(Job::KIND, import_id))
+        if store.lacks_cell(cell) {
+            return Err(not_found(Job::KIND, import_id));
         }
+        store.existing(cell, import_id).await
     }
 
     /// Replaces a job.

@@ -13,8 +13,8 @@ use requests::errors::{is_transient, not_found, permission_denied};
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
 use service_kit::{
-    Entity as _, Headroom, Merged, Order, Scan, Stored, Transaction, merged_page, not_allowed,
-    principal, scan_below, truncate,
+    CONTROL_GROUP, Entity as _, Headroom, Merged, Order, Scan, Stored, Transaction, merged_page,
+    not_allowed, principal, scan_below, truncate,
 };
 
 use crate::compose::ID_BYTES_MAX;
@@ -449,7 +449,8 @@ async fn list(
 /// Returns the cell that an entry's ID names.
 fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
     let cell = id.split_once('-').and_then(|(cell, _)| cell.parse().ok());
-    let cell = cell.filter(|cell| service.context.store.cells().contains(cell));
+    let cell =
+        cell.filter(|cell| *cell != CONTROL_GROUP && !service.context.store.lacks_cell(*cell));
     cell.ok_or_else(|| not_found(SuspendedMessage::KIND, id))
 }
 

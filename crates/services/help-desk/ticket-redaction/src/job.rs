@@ -223,7 +223,7 @@ impl Redactor {
                 break;
             }
             let (cell, _) = parse_id(&id)?;
-            if self.is_abandoned(cell) {
+            if self.0.store.lacks_cell(cell) {
                 continue;
             }
             let is_hidden = hidden.contains(&id);
@@ -255,7 +255,7 @@ impl Redactor {
 
     /// Returns true if a ticket exists, and the caller may not see it.
     async fn is_hidden_from(&self, caller: &Principal, ticket_id: &str) -> Result<bool, Refusal> {
-        if self.is_abandoned(parse_id(ticket_id)?.0) {
+        if self.0.store.lacks_cell(parse_id(ticket_id)?.0) {
             return Ok(false);
         }
         let tickets = self.0.links.file_keepers.get()?;
@@ -274,7 +274,7 @@ impl Redactor {
                 return Ok(true);
             }
             let (cell, _) = parse_id(&id)?;
-            if self.is_abandoned(cell) {
+            if self.0.store.lacks_cell(cell) {
                 continue;
             }
             let reading = Rewrite {
@@ -319,7 +319,9 @@ impl Redactor {
     async fn redact_transcript(&self, request: RedactConversationRequest) -> Result<(), Refusal> {
         let (cell, _) = service_kit::locate_conversation(&request.conversation_id)?;
         match self.0.api.call_as_system(&request).await {
-            Err(refused) if is_conversation_gone(&refused) || self.is_abandoned(cell) => Ok(()),
+            Err(refused) if is_conversation_gone(&refused) || self.0.store.lacks_cell(cell) => {
+                Ok(())
+            }
             result => result.map(drop),
         }
     }
@@ -339,14 +341,6 @@ impl Redactor {
             result = join_all(calls).await.into_iter().fold(result, Result::and);
         }
         result
-    }
-
-    /// Returns true if a cell no longer exists. A node that is starting knows no cell yet, and one can
-    /// lead a new cell before it is listed.
-    fn is_abandoned(&self, cell: u32) -> bool {
-        let store = &self.0.store;
-        let cells = store.cells();
-        !cells.is_empty() && !cells.contains(&cell) && store.replica(cell).is_none()
     }
 
     fn services(&self) -> Vec<Arc<dyn PersonalData>> {

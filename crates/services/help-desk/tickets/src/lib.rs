@@ -325,15 +325,10 @@ impl Service {
     /// Returns a ticket's cell and its ID in the canonical form.
     fn locate(&self, id: &str) -> Result<(u32, String), Refusal> {
         let (cell, id) = model::parse_id(id)?;
-        let store = &self.context.store;
-        let cells = store.cells();
-        // A node that is starting knows no cell yet, and the store tells the caller to retry. A node
-        // can also lead a new cell before its replica of the control group shows that as running.
-        if cells.is_empty() || cells.contains(&cell) || store.replica(cell).is_some() {
-            Ok((cell, id))
-        } else {
-            Err(not_found(TicketRecord::KIND, &id))
+        if self.context.store.lacks_cell(cell) {
+            return Err(not_found(TicketRecord::KIND, &id));
         }
+        Ok((cell, id))
     }
 
     /// Returns the cell whose leader changes a ticket.

@@ -122,6 +122,7 @@ impl crate::Peers for OutgoingPeers {
 pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceContext {
     let memory = Arc::new(MemoryStore {
         groups: memory.groups.clone(),
+        running: Mutex::new(memory.running.lock().clone()),
         clock: memory.clock.clone(),
         has_cell_replicas: false,
         attached: Mutex::default(),
