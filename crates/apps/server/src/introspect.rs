@@ -77,13 +77,6 @@ impl NodeInspector {
         Some(self.running.cells.get(cell)?.view.applied())
     }
 
-    /// Returns the number of groups that have files on this node. This includes cells that the node
-    /// has left, whose last snapshot remains.
-    #[must_use]
-    pub fn groups_on_disk(&self) -> usize {
-        1 + self.running.cells.all_including_former().len()
-    }
-
     /// Returns the Raft status of the group's local replica, if there is one.
     #[must_use]
     pub fn status(&self, group: u32) -> Option<GroupStatus> {

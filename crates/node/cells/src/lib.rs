@@ -200,7 +200,7 @@ impl CellHost {
 
     /// Returns all local replicas, including those of cells that this node has left. Those run only
     /// to purge their logs.
-    pub fn all_including_former(&self) -> Vec<Arc<LocalCell>> {
+    fn all_including_former(&self) -> Vec<Arc<LocalCell>> {
         self.shared.cells.read().values().cloned().collect()
     }
 

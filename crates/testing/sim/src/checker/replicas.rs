@@ -14,7 +14,7 @@ use types::ids::CellId;
 
 use crate::invariants::CheckResult;
 use crate::invariants::fatal_errors;
-use crate::invariants::files_bounded::{self, FileLimits, LogBounds, LogUsage};
+use crate::invariants::files_bounded::{self, LogBounds, LogUsage};
 use crate::invariants::node_ids_unique::NodeIdTracker;
 
 /// Handles to one running node process.
@@ -162,13 +162,9 @@ impl ReplicaRegistry {
         let Some(replica) = self.running.get(&node) else {
             return Ok(());
         };
-        let limits = FileLimits {
-            segment_bytes: replica.segment_bytes,
-            groups: replica.inspector.groups_on_disk(),
-        };
         let files = replica.disk.sizes();
         let files = files.iter().map(|(path, bytes)| (Path::new(path), *bytes));
-        files_bounded::check(limits, files)
+        files_bounded::check(replica.segment_bytes, files)
     }
 }
 

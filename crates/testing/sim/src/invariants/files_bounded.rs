@@ -1,6 +1,7 @@
 //! Invariant: disk usage is bounded. A node compacts its log after snapshots and leaks no snapshot
 //! files or tables.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::CheckResult;
@@ -29,46 +30,39 @@ const SNAPSHOTS_PER_GROUP: usize = 4;
 /// This much is allowed even before the first snapshot, however small that is.
 const SINCE_BYTES_MIN: u64 = 64 * 1024;
 
-/// The node settings from which the file bounds are derived.
-#[derive(Debug, Clone, Copy)]
-pub struct FileLimits {
-    /// Configured size of one log segment, in bytes.
-    pub segment_bytes: u64,
-    /// Number of Raft groups with a replica on the node, including groups that the node has left.
-    pub groups: usize,
-}
-
-/// Checks the files of one node, given as (path, size in bytes).
+/// Checks the files of one node, given as (path, size in bytes). `segment_bytes` is the configured
+/// size of one log segment.
 ///
 /// # Errors
-/// Fails if the log size or the number of snapshots or tables exceeds its bound.
+/// Fails if the log size or the number of a group's snapshots or tables exceeds its bound.
 pub fn check<'f>(
-    limits: FileLimits,
+    segment_bytes: u64,
     files: impl IntoIterator<Item = (&'f Path, u64)>,
 ) -> CheckResult {
     let mut log_bytes = 0;
-    let mut snapshots = Vec::new();
-    let mut tables = Vec::new();
+    let mut by_group: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
     for (path, bytes) in files {
         let name = path.file_name().map(|name| name.to_string_lossy());
-        let name = name.unwrap_or_default();
+        let name = name.unwrap_or_default().into_owned();
+        // The name of a snapshot or a table starts with its group.
+        let group = name.split('-').next().unwrap_or_default().to_owned();
         if name.contains(".wal") {
             let is_of_log = path.iter().all(|step| step != JOURNAL);
             log_bytes += if is_of_log { bytes } else { 0 };
         } else if name.contains(".snap") {
-            snapshots.push(name);
+            by_group.entry((group, "snapshots")).or_default().push(name);
         } else if name.contains(".records") {
-            tables.push(name);
+            by_group.entry((group, "tables")).or_default().push(name);
         }
     }
     let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_OPEN;
-    let limit = segments * limits.segment_bytes + OVERSIZE_BYTES;
+    let limit = segments * segment_bytes + OVERSIZE_BYTES;
     if log_bytes > limit {
         let detail = format!("the log is {log_bytes} bytes, above the limit of {limit}");
         return Err((RULE, detail));
     }
-    let limit = SNAPSHOTS_PER_GROUP * limits.groups;
-    for (what, names) in [("snapshots", snapshots), ("tables", tables)] {
+    let limit = SNAPSHOTS_PER_GROUP;
+    for ((_, what), names) in by_group {
         if names.len() > limit {
             let (count, names) = (names.len(), names.join(", "));
             let detail = format!("there are {count} {what}, above the limit of {limit}: {names}");
@@ -138,7 +132,7 @@ mod tests {
         assert_eq!(check_group(bounds, usage(0, 200_000)).unwrap_err().0, RULE);
     }
 
-    const LIMITS: FileLimits = FileLimits { segment_bytes: 100, groups: 2 };
+    const SEGMENT_BYTES: u64 = 100;
 
     #[test]
     fn accepts_log_and_snapshots_within_bounds() {
@@ -148,7 +142,7 @@ mod tests {
             ("snap/a.snap", 1 << 40),
         ];
         let files = files.map(|(path, bytes)| (Path::new(path), bytes));
-        assert_eq!(check(LIMITS, files), Ok(()));
+        assert_eq!(check(SEGMENT_BYTES, files), Ok(()));
     }
 
     #[test]
@@ -156,15 +150,21 @@ mod tests {
         let files =
             [("log/0000000001.wal", 4_000 + OVERSIZE_BYTES), ("log/0000000002.wal.new", 1_001)];
         let files = files.map(|(path, bytes)| (Path::new(path), bytes));
-        assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);
+        assert_eq!(check(SEGMENT_BYTES, files).unwrap_err().0, RULE);
+    }
+
+    #[test]
+    fn each_group_has_its_own_allowance_of_snapshots() {
+        let names = ["0-1.snap", "0-2.snap.new", "1-3.snap", "2-4.snap", "3-5.snap"];
+        assert_eq!(check(SEGMENT_BYTES, names.map(|name| (Path::new(name), 1))), Ok(()));
     }
 
     #[test]
     fn detects_leaked_snapshots_and_tables() {
         for extension in ["snap", "records"] {
-            let names: Vec<String> = (0..9).map(|n| format!("snap/{n}.{extension}")).collect();
+            let names: Vec<String> = (0..5).map(|n| format!("snap/1-{n}.{extension}")).collect();
             let files = names.iter().map(|name| (Path::new(name.as_str()), 1));
-            assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);
+            assert_eq!(check(SEGMENT_BYTES, files).unwrap_err().0, RULE);
         }
     }
 }
