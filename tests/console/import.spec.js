@@ -94,7 +94,9 @@ test("a Zendesk import continues with an OAuth client, and a second one adds not
   const zendesk = fakeZendesk(user);
   const source = { kind: "SOURCE_KIND_ZENDESK", url: await serve(page, zendesk.answer) };
   const stopped = await runImport(cluster, source, "given");
-  expect([stopped.state, added(stopped, "THREAD")]).toEqual(["IMPORT_STATE_FAILED", 50]);
+  expect(stopped.state).toBe("IMPORT_STATE_FAILED");
+  // The second page's tickets are read concurrently, and only its first one counts if it gets the token's last request.
+  expect([50, 51]).toContain(added(stopped, "THREAD"));
 
   await signIn(page, cluster.url, "admin", "/settings/import");
   await expect(page.getByText("does not accept the token")).toBeVisible();

@@ -42,6 +42,8 @@ test("a mail from Friday is answered on Monday, and the customer's reply reopens
   expect(await openRow(page, SUBJECT)).toBe(ticketId);
   await expect(page.getByRole("button", { name: "Ticket status: Open" })).toBeVisible();
   await expect(transcript(page)).toContainText("Status: Resolved → Open");
+  // The reply is still unfolded from the first visit, until the page is loaded again.
+  await page.reload();
   const sent = mailFrom(page, "Grace Miller");
   await expect(sent).toContainText("Sent");
   await sent.getByRole("button", { expanded: false }).click();

@@ -71,7 +71,10 @@ export async function startHeadset(directory, tone) {
     /** Listens for a moment, and describes the sound. */
     async hears() {
       const options = { sampleRate: RATE, windowMs: WINDOW_MS };
-      const frames = await Promise.all(page.frames().map((frame) => frame.evaluate(listen, options)));
+      // A frame that the page removes in the meantime plays nothing.
+      const listenTo = (frame) =>
+        frame.evaluate(listen, options).catch((error) => (frame.isDetached() ? [] : Promise.reject(error)));
+      const frames = await Promise.all(page.frames().map(listenTo));
       return describe(frames.flat());
     },
   };
