@@ -1,6 +1,6 @@
 // One whole conversation between a customer's browser and an agent's, by keyboard alone.
 
-import { message as deskMessage, transcript as deskTranscript } from "./support/desk.js";
+import { transcript as deskTranscript } from "./support/desk.js";
 import { PASSWORD, expect, test } from "./support/fixtures.js";
 import { publishHostPage, transcript, widgetOf } from "./support/widget.js";
 
@@ -78,8 +78,6 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
     await expect(deskTranscript(desk)).toContainText("Saturday, please.");
     await enter(desk, reply, "Done.");
     await expect(transcript(widget)).toContainText("Done.");
-    // Until the reply is back on the agent's stream, the customer's recent message is unread, and keeps the ticket open.
-    await expect(deskMessage(desk, "Done.").filter({ hasNotText: "Sending" })).toBeVisible();
   });
 
   await test.step("the agent resolves, and the customer rates", async () => {

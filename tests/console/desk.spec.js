@@ -145,6 +145,36 @@ test("a message that crosses Send and resolve keeps the chat open", async ({ pag
   await expect.poll(() => replies(customer)).toEqual(["It is booked.", "It is canceled."]);
 });
 
+test("a reply counts as reading the customer's message, although it is not yet on the stream", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  await page.addInitScript(() => {
+    const { read } = ReadableStreamDefaultReader.prototype;
+    ReadableStreamDefaultReader.prototype.read = async function () {
+      const chunk = await read.call(this);
+      await window.heldStreams?.promise;
+      return chunk;
+    };
+  });
+  const customer = await startChat(page, cluster, team);
+  const { conversationId } = customer;
+  // The customer's message stays too recent to have been read.
+  await page.clock.setFixedTime(Date.now());
+  await say(customer, "Saturday, please.");
+  await expect(transcript(page)).toContainText("Saturday, please.");
+
+  await page.evaluate(() => void (window.heldStreams = Promise.withResolvers()));
+  const stored = page.waitForEvent("requestfinished", (request) => request.url().endsWith("AgentService/Reply"));
+  await reply(page, "Done.");
+  await stored;
+  await page.keyboard.press("Alt+e");
+  await page.evaluate(() => window.heldStreams.resolve());
+  const status = async () => (await cluster.api("TicketService/GetTicket", { conversationId })).ticket.status;
+  await expect.poll(status).toBe("TICKET_STATUS_RESOLVED");
+});
+
 test("drafts and unsent replies survive a reload, and two tabs agree", async ({ page, context, cluster, team }) => {
   const customer = await startChat(page, cluster, team);
 

@@ -148,9 +148,9 @@ export async function moveOn(id) {
 export async function resolve(work, wrapUp = false) {
   if (!(await mayPassUnseen(work.id))) return;
   await drained(work.id);
+  const request = { ...asOwner(work), wrapUp, readSequence: await readSequence(work) };
   // The stream can report the end before the call returns.
   setSaved(work.id, "chosenStatus", "TICKET_STATUS_RESOLVED");
-  const request = { ...asOwner(work), wrapUp, readSequence: readSequence(work) };
   await act("AgentService/CloseConversation", request).catch((error) => {
     setSaved(work.id, "chosenStatus", "");
     throw error;

@@ -6,6 +6,7 @@ import { useLayoutEffect } from "../../lib/preact.js";
 import { findWork, until } from "../agent/store.js";
 import { isFromCustomer } from "../agent/work.js";
 import { hasDraft, saved, setSaved } from "../saved.js";
+import { unsentIn } from "./outbox.js";
 
 /** @typedef {import("../ticket/page.js").Item} Item */
 
@@ -74,7 +75,9 @@ export function asRead(item) {
  * just appeared is unread, unless the agent has joined or replied since.
  * @param {import("../agent/work.js").Work} shown
  */
-export function readSequence(shown) {
+export async function readSequence(shown) {
+  // The cluster can confirm a reply before the stream has it.
+  await until(() => unsentIn(shown.id).every(({ mode }) => mode !== "reply"), REACTION_MS);
   /** @param {api.TranscriptItem} item */
   const isOwn = ({ message, change }) => {
     const author = message?.author ?? change?.by;
