@@ -17,6 +17,10 @@ async function replies({ api, conversationId }) {
   return items.filter(({ message }) => message?.author.kind === "KIND_AGENT").map(({ message }) => message.text);
 }
 
+async function ticketStatus(cluster, { conversationId }) {
+  return (await cluster.api("TicketService/GetTicket", { conversationId })).ticket.status;
+}
+
 /** Signs in as the team's agent, and accepts a new conversation. */
 async function startChat(page, cluster, team, text, name) {
   await signIn(page, cluster.urls.fra, team.agent, "/inbox");
@@ -159,20 +163,31 @@ test("a reply counts as reading the customer's message, although it is not yet o
     };
   });
   const customer = await startChat(page, cluster, team);
-  const { conversationId } = customer;
   // The customer's message stays too recent to have been read.
   await page.clock.setFixedTime(Date.now());
   await say(customer, "Saturday, please.");
   await expect(transcript(page)).toContainText("Saturday, please.");
 
-  await page.evaluate(() => void (window.heldStreams = Promise.withResolvers()));
-  const stored = page.waitForEvent("requestfinished", (request) => request.url().endsWith("AgentService/Reply"));
+  await page.evaluate(() => {
+    window.heldStreams = Promise.withResolvers();
+  });
   await reply(page, "Done.");
-  await stored;
   await page.keyboard.press("Alt+e");
+  await expect.poll(() => ticketStatus(cluster, customer)).toBe("TICKET_STATUS_RESOLVED");
   await page.evaluate(() => window.heldStreams.resolve());
-  const status = async () => (await cluster.api("TicketService/GetTicket", { conversationId })).ticket.status;
-  await expect.poll(status).toBe("TICKET_STATUS_RESOLVED");
+  await expect(page.locator(".toasts")).toContainText("Resolved");
+});
+
+test("the agent learns that a message has crossed Resolve", async ({ page, cluster, team }) => {
+  const customer = await startChat(page, cluster, team);
+  await page.route("**/*.AgentService/CloseConversation", async (route) => {
+    await say(customer, "One more thing.");
+    await route.continue();
+  });
+  await page.keyboard.press("Alt+e");
+  await expect(page.locator(".toasts")).toContainText("The ticket stays open");
+  await expect(page.locator(".toasts")).not.toContainText("Resolved");
+  await expect.poll(() => ticketStatus(cluster, customer)).toBe("TICKET_STATUS_OPEN");
 });
 
 test("drafts and unsent replies survive a reload, and two tabs agree", async ({ page, context, cluster, team }) => {

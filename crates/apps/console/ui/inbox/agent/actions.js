@@ -11,7 +11,7 @@ import { LIMITS } from "../../lib/server.js";
 import { askForNotifications } from "../alerts.js";
 import { settings } from "../catalog.js";
 import { withinBytes } from "../composer/completion.js";
-import { readSequence } from "../composer/crossing.js";
+import { hasCustomerWrittenAfter, readSequence } from "../composer/crossing.js";
 import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../composer/outbox.js";
 import { invitations, isConsultation, refreshInvitations } from "../invitations.js";
 import { t } from "../messages.js";
@@ -19,6 +19,7 @@ import { currentView, isOpenItem, itemPath, minePath, openNext } from "../paths.
 import { addToDraft, draftKey, forgetDrafts, forgetSaved, hasOutcome, saved, setSaved } from "../saved.js";
 import { mayPassUnseen } from "../seen.js";
 import { changeTicket } from "../ticket/data.js";
+import { t as tickets } from "../ticket/messages.js";
 import { offerUndo, undoStatus } from "../undo.js";
 import { isEndedByErasure, isErased, isOwnEndedCall } from "../voice/erased.js";
 import { phoneOfferKind } from "../voice/labels.js";
@@ -132,13 +133,18 @@ export function dismiss(id) {
   });
 }
 
-/** Waits until the agent can no longer write in a conversation, and then moves them on. @param {string} id */
-export async function moveOn(id) {
-  // An answered mail can have left the list already.
-  const left = await until(() => {
-    const work = conversations.value.find((other) => other.id === id);
+/** Waits until the agent can no longer write in a conversation. Returns undefined after a timeout. @param {string} id */
+function untilLeft(id) {
+  return until(() => {
+    // An answered mail can have left the list already.
+    const work = findWork(id);
     return !work || ["wrapUp", "removed"].includes(stageOf(work)) ? { work } : undefined;
   });
+}
+
+/** Waits until the agent can no longer write in a conversation, and then moves them on. @param {string} id */
+export async function moveOn(id) {
+  const left = await untilLeft(id);
   if (!left) return;
   if (left.work && stageOf(left.work) === "wrapUp") focusRequest.value = { id };
   else if (!left.work || !hasLeftovers(left.work)) dismiss(id);
@@ -147,16 +153,23 @@ export async function moveOn(id) {
 /** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
 export async function resolve(work, wrapUp = false) {
   if (!(await mayPassUnseen(work.id))) return;
+  const request = { ...asOwner(work), wrapUp, readSequence: readSequence(work) };
   await drained(work.id);
-  const request = { ...asOwner(work), wrapUp, readSequence: await readSequence(work) };
   // The stream can report the end before the call returns.
+  const left = untilLeft(work.id);
   setSaved(work.id, "chosenStatus", "TICKET_STATUS_RESOLVED");
   await act("AgentService/CloseConversation", request).catch((error) => {
     setSaved(work.id, "chosenStatus", "");
     throw error;
   });
-  const text = t("resolvedFor", { name: excerpt(customerName(work.summary)) });
-  offerUndo([draftKey(work.id)], text, () => reopenResolved(work));
+  const { items } = (await left)?.work ?? findWork(work.id) ?? work;
+  if (hasCustomerWrittenAfter(items, request.readSequence)) {
+    setSaved(work.id, "chosenStatus", "TICKET_STATUS_OPEN");
+    toast(tickets("staysOpen"), "accent");
+  } else {
+    const text = t("resolvedFor", { name: excerpt(customerName(work.summary)) });
+    offerUndo([draftKey(work.id)], text, () => reopenResolved(work));
+  }
   await moveOn(work.id);
 }
 

@@ -75,15 +75,15 @@ export function asRead(item) {
  * just appeared is unread, unless the agent has joined or replied since.
  * @param {import("../agent/work.js").Work} shown
  */
-export async function readSequence(shown) {
-  // The cluster can confirm a reply before the stream has it.
-  await until(() => unsentIn(shown.id).every(({ mode }) => mode !== "reply"), REACTION_MS);
+export function readSequence(shown) {
   /** @param {api.TranscriptItem} item */
   const isOwn = ({ message, change }) => {
     const author = message?.author ?? change?.by;
     return author?.kind === "KIND_AGENT" && author.name === me().agent;
   };
-  const actedAt = Number((findWork(shown.id) ?? shown).items.findLast(isOwn)?.sequence ?? 0);
+  // A reply that is not yet on the stream comes after all of its items.
+  const isReplying = unsentIn(shown.id).some(({ mode }) => mode === "reply");
+  const actedAt = isReplying ? Infinity : Number((findWork(shown.id) ?? shown).items.findLast(isOwn)?.sequence ?? 0);
   const unread = shown.items.find((item) => Number(item.sequence) > actedAt && isFromCustomer(item) && isRecent(item));
   return unread ? Number(unread.sequence) - 1 : Number(shown.items.at(-1)?.sequence ?? 0);
 }
@@ -96,5 +96,10 @@ export async function readSequence(shown) {
 export async function hasCustomerCrossed(read, requestId) {
   const items = () => findWork(read.id)?.items ?? [];
   if (!(await until(() => items().some(({ message }) => message?.requestId === requestId)))) return true;
-  return Number(items().findLast(isFromCustomer)?.sequence ?? 0) > Number(read.items.at(-1)?.sequence ?? 0);
+  return hasCustomerWrittenAfter(items(), Number(read.items.at(-1)?.sequence ?? 0));
+}
+
+/** @param {api.TranscriptItem[]} items @param {number} sequence */
+export function hasCustomerWrittenAfter(items, sequence) {
+  return Number(items.findLast(isFromCustomer)?.sequence ?? 0) > sequence;
 }
