@@ -180,6 +180,7 @@ test("a reply counts as reading the customer's message, although it is not yet o
 
 test("the agent learns that a message has crossed Resolve", async ({ page, cluster, team }) => {
   const customer = await startChat(page, cluster, team);
+  await reply(page, "It is booked.");
   await page.route("**/*.AgentService/CloseConversation", async (route) => {
     await say(customer, "One more thing.");
     await route.continue();
