@@ -21,6 +21,24 @@ async function ticketStatus(cluster, { conversationId }) {
   return (await cluster.api("TicketService/GetTicket", { conversationId })).ticket.status;
 }
 
+/** Call it before the page loads. Returns a function that stalls the page's streams, and returns one that releases them. */
+async function controlStreams(page) {
+  await page.addInitScript(() => {
+    const { read } = ReadableStreamDefaultReader.prototype;
+    ReadableStreamDefaultReader.prototype.read = async function () {
+      const chunk = await read.call(this);
+      await window.heldStreams?.promise;
+      return chunk;
+    };
+  });
+  return async () => {
+    await page.evaluate(() => {
+      window.heldStreams = Promise.withResolvers();
+    });
+    return () => page.evaluate(() => window.heldStreams.resolve());
+  };
+}
+
 /** Signs in as the team's agent, and accepts a new conversation. */
 async function startChat(page, cluster, team, text, name) {
   await signIn(page, cluster.urls.fra, team.agent, "/inbox");
@@ -154,28 +172,46 @@ test("a reply counts as reading the customer's message, although it is not yet o
   cluster,
   team,
 }) => {
-  await page.addInitScript(() => {
-    const { read } = ReadableStreamDefaultReader.prototype;
-    ReadableStreamDefaultReader.prototype.read = async function () {
-      const chunk = await read.call(this);
-      await window.heldStreams?.promise;
-      return chunk;
-    };
-  });
+  const holdStreams = await controlStreams(page);
   const customer = await startChat(page, cluster, team);
   // The customer's message stays too recent to have been read.
   await page.clock.setFixedTime(Date.now());
   await say(customer, "Saturday, please.");
   await expect(transcript(page)).toContainText("Saturday, please.");
 
-  await page.evaluate(() => {
-    window.heldStreams = Promise.withResolvers();
-  });
+  const release = await holdStreams();
   await reply(page, "Done.");
   await page.keyboard.press("Alt+e");
   await expect.poll(() => ticketStatus(cluster, customer)).toBe("TICKET_STATUS_RESOLVED");
-  await page.evaluate(() => window.heldStreams.resolve());
+  await release();
   await expect(page.locator(".toasts")).toContainText("Resolved");
+});
+
+test("a pending reply does not count as reading a later message", async ({ page, cluster, team }) => {
+  const customer = await startChat(page, cluster, team);
+  await page.clock.setFixedTime(Date.now());
+  let release;
+  const released = new Promise((resolve) => {
+    release = resolve;
+  });
+  await page.route("**/*.AgentService/Reply", (route) => released.then(() => route.continue()));
+  await reply(page, "It is booked.");
+  await say(customer, "No, cancel!");
+  await expect(transcript(page)).toContainText("No, cancel!");
+  await page.keyboard.press("Alt+e");
+  release();
+  await expect(page.locator(".toasts")).toContainText("The ticket stays open");
+  await expect.poll(() => ticketStatus(cluster, customer)).toBe("TICKET_STATUS_OPEN");
+});
+
+test("a stalled stream does not let Resolve claim that the ticket is resolved", async ({ page, cluster, team }) => {
+  const holdStreams = await controlStreams(page);
+  const customer = await startChat(page, cluster, team);
+  await holdStreams();
+  await say(customer, "One more thing.");
+  await page.keyboard.press("Alt+e");
+  await expect(page.locator(".toasts")).toContainText("This conversation has ended.");
+  await expect(page.locator(".toasts")).not.toContainText("Resolved");
 });
 
 test("the agent learns that a message has crossed Resolve", async ({ page, cluster, team }) => {

@@ -33,6 +33,7 @@ import {
   hasEnded,
   hasLeftovers,
   isAnswered,
+  hasClose,
   isEndedByTicket,
   shownStage,
   stageOf,
@@ -162,10 +163,15 @@ export async function resolve(work, wrapUp = false) {
     setSaved(work.id, "chosenStatus", "");
     throw error;
   });
-  const { items } = (await left)?.work ?? findWork(work.id) ?? work;
+  const ended = await left;
+  const { items, removal } = ended?.work ?? findWork(work.id) ?? work;
   if (hasCustomerWrittenAfter(items, request.readSequence)) {
     setSaved(work.id, "chosenStatus", "TICKET_STATUS_OPEN");
     toast(tickets("staysOpen"), "accent");
+  } else if (!ended || (removal !== undefined && !hasClose(items))) {
+    // The stream has stalled or reconnected, so it may lack a message that keeps the ticket open.
+    setSaved(work.id, "chosenStatus", "");
+    toast(t("removedClosed"));
   } else {
     const text = t("resolvedFor", { name: excerpt(customerName(work.summary)) });
     offerUndo([draftKey(work.id)], text, () => reopenResolved(work));

@@ -81,9 +81,10 @@ export function readSequence(shown) {
     const author = message?.author ?? change?.by;
     return author?.kind === "KIND_AGENT" && author.name === me().agent;
   };
-  // A reply that is not yet on the stream comes after all of its items.
-  const isReplying = unsentIn(shown.id).some(({ mode }) => mode === "reply");
-  const actedAt = isReplying ? Infinity : Number((findWork(shown.id) ?? shown).items.findLast(isOwn)?.sequence ?? 0);
+  const { items } = findWork(shown.id) ?? shown;
+  // A reply that is not yet on the stream answers the items that were there when it was written.
+  const answered = unsentIn(shown.id).findLast(({ mode }) => mode === "reply")?.after;
+  const actedAt = Number((answered ? items[answered - 1] : items.findLast(isOwn))?.sequence ?? 0);
   const unread = shown.items.find((item) => Number(item.sequence) > actedAt && isFromCustomer(item) && isRecent(item));
   return unread ? Number(unread.sequence) - 1 : Number(shown.items.at(-1)?.sequence ?? 0);
 }
