@@ -231,7 +231,7 @@ export function restoreDraft(id, mode, restored, place = "before") {
     if (mode === "reply") {
       const present = saved(id, "envelope");
       const isMixed = hasDraft(id, "reply") && !isSameAudience(present, envelope);
-      const kept = { account: envelope?.account, subject: envelope?.subject };
+      const kept = { account: envelope?.account, subject: envelope?.subject, answers: envelope?.answers };
       setSaved(id, "envelope", isMixed ? { ...kept, kind: "reply", to: [], cc: [], isMixed } : envelope);
       if (route) setSaved(id, "route", route);
     }
