@@ -205,7 +205,8 @@ async fn write(
         });
         let created = admin.change("customers.v1.CustomerService/CreateCustomer", request).await?;
         let at_us = checker.now_us();
-        let customer = admin.call("customers.v1.CustomerService/GetCustomer", created).await?;
+        let id = json!({"customerId": created["customerId"]});
+        let customer = admin.call("customers.v1.CustomerService/GetCustomer", id).await?;
         written.push((at_us, Stored::Customer(customer)));
 
         let conversation = checker.guarantees(|it| it.recent(random.next_u64()));
