@@ -91,6 +91,23 @@ fn type_errors_are_reported_with_position() {
 }
 
 #[test]
+fn every_documented_env_var_is_read() {
+    for key in keys::all() {
+        let name = env_name(key.section, key.name);
+        let env = vec![(name.clone(), "7".to_owned())];
+        let is_read = match LayeredConfig::load(&ConfigSources { env, ..ConfigSources::default() })
+        {
+            Ok(layered) => layered.values().into_iter().any(|(path, _, origin)| {
+                path == key.path() && origin == ConfigOrigin::Env(name.clone())
+            }),
+            // The value does not suit every key.
+            Err(errors) => !errors.iter().any(|error| error.to_string().contains("unknown key")),
+        };
+        assert!(is_read, "{name}");
+    }
+}
+
+#[test]
 fn misspelled_or_malformed_env_var_is_reported() {
     let sources = ConfigSources {
         env: vec![
@@ -117,6 +134,10 @@ fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
     assert_eq!(
         load_errors(&with_var("ANTIPHON_LIMTS_CONNECTIONS")),
         ["ANTIPHON_LIMTS_CONNECTIONS: unknown key; did you mean ANTIPHON_LIMITS_CONNECTIONS?"]
+    );
+    assert_eq!(
+        load_errors(&with_var("ANTIPHON_RATE_LIMITS_PER_USER")),
+        ["ANTIPHON_RATE_LIMITS_PER_USER: unknown key; did you mean ANTIPHON_RATE_LIMIT_PER_USER?"]
     );
     // Variables that an orchestrator injects for a service named `antiphon`, and variables that the
     // CLI reads itself.

@@ -296,13 +296,12 @@ impl LayerMerger {
                 continue;
             }
             let lower = rest.to_lowercase();
-            let Some((section, key)) = lower.split_once('_') else {
+            let known =
+                splits(&lower).find(|(section, _)| keys::sections().any(|it| it == *section));
+            let Some((section, key)) = known else {
+                self.report_misspelled_section(name, &lower);
                 continue;
             };
-            if !keys::sections().any(|known| known == section) {
-                self.report_misspelled_section(name, section, key);
-                continue;
-            }
             match keys::find(section, key) {
                 Some(key) => {
                     self.set_from_str(name.clone(), key, text, ConfigOrigin::Env(name.clone()))
@@ -320,11 +319,11 @@ impl LayerMerger {
     /// Reports an environment variable whose section name looks misspelled and whose key exists.
     /// Other `ANTIPHON_` variables are ignored, because the CLI and other programs also use the
     /// prefix.
-    fn report_misspelled_section(&mut self, name: &str, section: &str, key: &str) {
-        let suggestion = nearest(section, keys::sections())
-            .filter(|suggestion| keys::find(suggestion, key).is_some());
-        if let Some(suggestion) = suggestion {
-            let suggestion = keys::env_name(suggestion, key);
+    fn report_misspelled_section(&mut self, name: &str, lower: &str) {
+        let meant = splits(lower)
+            .find_map(|(section, key)| keys::find(nearest(section, keys::sections())?, key));
+        if let Some(key) = meant {
+            let suggestion = keys::env_name(key.section, key.name);
             self.add_error(name.to_owned(), "unknown key".to_owned(), Some(suggestion));
         }
     }
@@ -453,4 +452,9 @@ fn at(path: &str, text: &str, span: Option<Range<usize>>) -> String {
 
 fn first_line(message: &str) -> String {
     message.lines().next().unwrap_or(message).to_owned()
+}
+
+/// Returns every way to read a variable's name as a section and a key. Both can have underscores.
+fn splits(name: &str) -> impl Iterator<Item = (&str, &str)> {
+    name.match_indices('_').map(|(at, _)| (&name[..at], &name[at + 1..]))
 }
