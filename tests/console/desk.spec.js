@@ -21,7 +21,10 @@ async function ticketStatus(cluster, { conversationId }) {
   return (await cluster.api("TicketService/GetTicket", { conversationId })).ticket.status;
 }
 
-/** Call it before the page loads. Returns a function that stalls the page's streams, and returns one that releases them. */
+/**
+ * Returns a function that stalls the page's streams. That function returns another, which releases them.
+ * Must be called before the page loads.
+ */
 async function controlStreams(page) {
   await page.addInitScript(() => {
     const { read } = ReadableStreamDefaultReader.prototype;

@@ -30,10 +30,10 @@ import {
   byRisk,
   customerName,
   excerpt,
+  hasCloseItem,
   hasEnded,
   hasLeftovers,
   isAnswered,
-  hasClose,
   isEndedByTicket,
   shownStage,
   stageOf,
@@ -157,19 +157,20 @@ export async function resolve(work, wrapUp = false) {
   const request = { ...asOwner(work), wrapUp, readSequence: readSequence(work) };
   await drained(work.id);
   // The stream can report the end before the call returns.
-  const left = untilLeft(work.id);
+  const leaving = untilLeft(work.id);
   setSaved(work.id, "chosenStatus", "TICKET_STATUS_RESOLVED");
   await act("AgentService/CloseConversation", request).catch((error) => {
     setSaved(work.id, "chosenStatus", "");
     throw error;
   });
-  const ended = await left;
-  const { items, removal } = ended?.work ?? findWork(work.id) ?? work;
+  const left = await leaving;
+  const { items, removal } = left?.work ?? findWork(work.id) ?? work;
+  // A stream that has stalled or reconnected may lack a message that keeps the ticket open.
+  const mayLackItems = !left || (removal !== undefined && !hasCloseItem(items));
   if (hasCustomerWrittenAfter(items, request.readSequence)) {
     setSaved(work.id, "chosenStatus", "TICKET_STATUS_OPEN");
     toast(tickets("staysOpen"), "accent");
-  } else if (!ended || (removal !== undefined && !hasClose(items))) {
-    // The stream has stalled or reconnected, so it may lack a message that keeps the ticket open.
+  } else if (mayLackItems) {
     setSaved(work.id, "chosenStatus", "");
     toast(t("removedClosed"));
   } else {

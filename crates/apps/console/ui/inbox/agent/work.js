@@ -107,13 +107,13 @@ export function byRisk(list) {
   );
 }
 
-/** @param {api.TranscriptItem[]} items */
-export const hasClose = (items) => items.some(({ change }) => change?.kind === "KIND_CLOSED");
+/** Returns true if a transcript records the end of its conversation. @param {api.TranscriptItem[]} items */
+export const hasCloseItem = (items) => items.some(({ change }) => change?.kind === "KIND_CLOSED");
 
 /** Returns false during the wrap-up after a transfer, when the outcome is for the next agent to record. @param {Work} work */
 export function hasEnded({ id, items, summary }) {
   if (saved(id, "needsOutcome")) return true;
-  return Number(summary.endedWallMs) > 0 || hasClose(items);
+  return Number(summary.endedWallMs) > 0 || hasCloseItem(items);
 }
 
 /** Says who or what has ended a conversation. @param {Work} work */

@@ -83,8 +83,9 @@ export function readSequence(shown) {
   };
   const { items } = findWork(shown.id) ?? shown;
   // A reply that is not yet on the stream answers the items that were there when it was written.
-  const answered = unsentIn(shown.id).findLast(({ mode }) => mode === "reply")?.after;
-  const actedAt = Number((answered ? items[answered - 1] : items.findLast(isOwn))?.sequence ?? 0);
+  const itemsBeforeReply = unsentIn(shown.id).findLast(({ mode }) => mode === "reply")?.after;
+  const lastHandled = itemsBeforeReply ? items[itemsBeforeReply - 1] : items.findLast(isOwn);
+  const actedAt = Number(lastHandled?.sequence ?? 0);
   const unread = shown.items.find((item) => Number(item.sequence) > actedAt && isFromCustomer(item) && isRecent(item));
   return unread ? Number(unread.sequence) - 1 : Number(shown.items.at(-1)?.sequence ?? 0);
 }
