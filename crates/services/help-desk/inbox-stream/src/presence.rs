@@ -18,6 +18,7 @@ pub struct OpenTicket {
     /// The ticket's open conversation. May be empty.
     pub conversation_id: String,
     is_live: bool,
+    is_released: bool,
     assignee: String,
     display_name: String,
     typing_until: Option<Instant>,
@@ -37,6 +38,7 @@ impl OpenTicket {
     pub fn observe(&mut self, ticket: &Ticket) {
         self.conversation_id.clone_from(&ticket.conversation_id);
         self.is_live = ticket.live;
+        self.is_released = ticket.released;
         self.assignee.clone_from(&ticket.assignee);
     }
 
@@ -45,9 +47,10 @@ impl OpenTicket {
         self.typing_until = is_typing.then(|| Instant::now() + TYPING_LIFETIME);
     }
 
-    /// Returns true if the ticket has a live chat that does not belong to `user`.
+    /// Returns true if the ticket has a live chat that does not belong to `user`. A chat that has
+    /// returned to its queue belongs to no one, although its ticket keeps the assignee.
     pub fn has_others_chat(&self, user: &str) -> bool {
-        self.is_live && self.assignee != user
+        self.is_live && (self.is_released || self.assignee != user)
     }
 
     /// Returns the entry of this node's list for the stream of `user`.

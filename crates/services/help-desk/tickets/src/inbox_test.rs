@@ -6,6 +6,7 @@ use std::path::Path;
 use inbox_stream::topics::{SOURCES, USER_KIND};
 use proto_api::v1::ErrorReason;
 use proto_api::v1::author::Kind as By;
+use proto_api::v1::conversation_change::Kind as Change;
 use records::{Key, Record, Txn};
 use requests::staff_mailbox::CHANNEL;
 use requests::visibility::TICKET_SETTINGS;
@@ -276,6 +277,28 @@ async fn live_chat_is_pushed_only_while_a_colleague_has_its_ticket_open() {
         assert_eq!(preview, is_pushed.then_some(text), "{text}");
         assert!(watch.read(30).await.updates.is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requeued_chat_is_pushed_to_its_former_agent_until_they_have_it_again() {
+    let fixture = Fixture::start();
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    fixture.engine.pick(&conversation, GRACE).unwrap();
+    fixture.pass(0).await;
+    let mut watch = fixture.node.watch(GRACE).await;
+    fixture.node.call(GRACE, presence(&watch, &id, false)).await.unwrap();
+
+    fixture.engine.requeue(&conversation, Change::Requeued, "");
+    watch.read(2).await;
+    fixture.engine.say(&conversation, By::Customer, "ann", "Hello?");
+    let updates = watch.read(3).await.updates;
+    let preview = updates.last().map(|update| &*update.ticket.as_ref().unwrap().preview);
+    assert_eq!(preview, Some("Hello?"));
+
+    fixture.engine.pick(&conversation, GRACE).unwrap();
+    watch.read(2).await;
+    fixture.engine.say(&conversation, By::Customer, "ann", "Thank you.");
+    assert!(watch.read(3).await.updates.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
