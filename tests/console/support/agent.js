@@ -4,13 +4,18 @@ import { serverStream } from "../../../crates/apps/console/ui/lib/connect.js";
 import { apiClient } from "./cluster.js";
 import { PASSWORD, newId } from "./fixtures.js";
 
+/** Opens a stream, and yields its responses one by one. */
+export async function* responsesOf(url, method, request, options) {
+  for await (const responses of serverStream(url, method, request, options)) yield* responses;
+}
+
 /** Reads a stream until `signal` fires. The server can end a stream, and expects the client to open it again. */
 export async function follow(url, method, request, { token, signal }, onResponse) {
   for (let isResumable = true; isResumable; ) {
     let count = 0;
     isResumable = false;
     try {
-      for await (const response of serverStream(url, method, request, { token, signal })) {
+      for await (const response of responsesOf(url, method, request, { token, signal })) {
         // A stream that ends with its first response was refused.
         isResumable = ++count > 1 && !!response.ended;
         await onResponse(response);

@@ -4,7 +4,7 @@ import { createHmac } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 
-import { serverStream } from "../../../crates/apps/console/ui/lib/connect.js";
+import { responsesOf } from "./agent.js";
 import { expect, newId } from "./fixtures.js";
 
 /** The company's pages by path. */
@@ -108,7 +108,7 @@ export const history = (widget) => widget.locator(".my-tickets .option");
 export async function logInAgent({ api, url }, { agent }, page) {
   const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
   const stop = new AbortController();
-  const responses = serverStream(url, "AgentService/AgentSession", { hello }, { token: "dev", signal: stop.signal });
+  const responses = responsesOf(url, "AgentService/AgentSession", { hello }, { token: "dev", signal: stop.signal });
   const next = async (kind) => (await responses.next()).value[kind] ?? next(kind);
   const { session } = await next("welcome");
   const call = (method, request) => api(`AgentService/${method}`, { agent, session, ...request });

@@ -184,12 +184,15 @@ async function transcript({ cluster, newPage }) {
   await reply(desk, "How can I help?");
   await message(desk, /How can I help\?.*Sent/).waitFor();
   const say = (text) => cluster.api("ConversationService/Send", { requestId: newId(), conversationId, text });
+  await desk.evaluate(() => (probe.longestTaskMs = 0));
   await inParallel(TRANSCRIPT_MESSAGES - 3, (at) =>
     say(`Message ${at}: my flight was moved, and I would like to take an earlier one.`),
   );
   await say("The last message.");
+  await message(desk, "The last message.").waitFor();
 
   const label = `${TRANSCRIPT_MESSAGES.toLocaleString("en")} messages`;
+  await reportLongestTask(`${label}: longest task while they arrive`, desk);
   report(
     `${label}: load the desk`,
     await timeLoad(desk, desk.url(), LAST_MESSAGE, "The last message."),

@@ -34,7 +34,19 @@ test("a stream yields messages that arrive byte by byte, and then throws its err
   const body = ReadableStream.from(bytes.map((byte) => Uint8Array.of(byte)));
   context.mock.method(globalThis, "fetch", async () => new Response(body));
   const stream = serverStream("http://node", "AgentService/Watch", {}, { token: "" });
-  assert.deepEqual((await stream.next()).value, { text: "你好" });
-  assert.deepEqual((await stream.next()).value, {});
+  assert.deepEqual((await stream.next()).value, [{ text: "你好" }]);
+  assert.deepEqual((await stream.next()).value, [{}]);
+  await assert.rejects(stream.next(), { reason: "NOT_LEADER" });
+});
+
+test("a stream yields the messages that arrive with its error", async (context) => {
+  const bytes = [
+    ...envelope(0, { text: "a" }),
+    ...envelope(0, {}),
+    ...envelope(2, { error: { reason: "NOT_LEADER" } }),
+  ];
+  context.mock.method(globalThis, "fetch", async () => new Response(Uint8Array.from(bytes)));
+  const stream = serverStream("http://node", "AgentService/Watch", {}, { token: "" });
+  assert.deepEqual((await stream.next()).value, [{ text: "a" }, {}]);
   await assert.rejects(stream.next(), { reason: "NOT_LEADER" });
 });

@@ -1,4 +1,4 @@
-// Where a page reopens a stream that has ended.
+// How a page reads a stream, and where it reopens one that has ended.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -44,4 +44,20 @@ test("a stream moves on if its node cannot reach the new leader", async (context
 test("a stream leaves a node that has lost the leader at once", async (context) => {
   const lost = streamOf({ interrupted: { sinceMs: "500" } }, LEADER_CHANGED);
   assert.deepEqual(await hostsTried(context, [lost]), ["near", "far"]);
+});
+
+test("responses that arrive together are delivered before the page renders", async (context) => {
+  const backlog = [1, 2, 3].map((sequence) => ({ item: { sequence } }));
+  context.mock.method(globalThis, "fetch", async () => streamOf(...backlog));
+  const reading = new AbortController();
+  const events = [];
+  function onResponse({ item }) {
+    events.push(item.sequence);
+    // Preact renders a change in a microtask.
+    if (item.sequence === 1) queueMicrotask(() => events.push("render"));
+    if (item.sequence === backlog.length) reading.abort();
+  }
+  const connection = new Connection(["http://near"]);
+  await connection.stream("ConversationService/StreamConversation", () => ({}), onResponse, reading.signal);
+  assert.deepEqual(events, [1, 2, 3, "render"]);
 });

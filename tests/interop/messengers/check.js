@@ -171,11 +171,12 @@ setInterval(() => api("api.v1.AgentService/Heartbeat", { agent, session }), Numb
 void (async () => {
   for (;;) {
     const request = { hello: { ...hello, session, requestId: randomUUID() } };
-    for await (const { offer } of serverStream(url, "AgentService/AgentSession", request, { token: "dev" })) {
-      if (!offer) continue;
-      const accept = { agent, session, requestId: randomUUID(), offerId: offer.offerId, ownerEpoch: offer.ownerEpoch };
-      const { conversationId, ownerEpoch } = await api("api.v1.AgentService/AcceptOffer", accept);
-      accepted.set(offer.conversation.account, { conversationId, ownerEpoch });
+    for await (const responses of serverStream(url, "AgentService/AgentSession", request, { token: "dev" })) {
+      for (const { offer } of responses.filter((response) => response.offer)) {
+        const accept = { agent, session, requestId: randomUUID(), offerId: offer.offerId, ownerEpoch: offer.ownerEpoch };
+        const { conversationId, ownerEpoch } = await api("api.v1.AgentService/AcceptOffer", accept);
+        accepted.set(offer.conversation.account, { conversationId, ownerEpoch });
+      }
     }
   }
 })();

@@ -168,9 +168,12 @@ export async function unary(url, method, request, { token, timeoutMs, signal, ke
 
 /**
  * Sends one request on a streaming RPC, and yields the responses until the stream ends.
+ *
+ * Responses that arrive together are yielded in one array, which is never empty. A page renders whenever it awaits, so
+ * yielding them one by one would render a backlog once for each response, and block the page meanwhile.
  * @param {string} url @param {string} method @param {unknown} request
  * @param {{token: string, signal: AbortSignal}} options
- * @returns {AsyncGenerator<any>}
+ * @returns {AsyncGenerator<any[]>}
  */
 export async function* serverStream(url, method, request, { token, signal }) {
   const json = new TextEncoder().encode(JSON.stringify(request));
@@ -194,16 +197,19 @@ export async function* serverStream(url, method, request, { token, signal }) {
     joined.set(buffer);
     joined.set(chunk.value, buffer.length);
     buffer = joined;
+    const responses = [];
     while (buffer.length >= HEADER_BYTES) {
       const end = HEADER_BYTES + new DataView(buffer.buffer, buffer.byteOffset).getUint32(1);
       if (buffer.length < end) break;
       const message = JSON.parse(new TextDecoder().decode(buffer.subarray(HEADER_BYTES, end)));
       if ((buffer[0] ?? 0) & END_STREAM) {
+        if (responses.length > 0) yield responses;
         if (message.error) throw nodeError(message.error, response);
         return;
       }
       buffer = buffer.subarray(end);
-      yield message;
+      responses.push(message);
     }
+    if (responses.length > 0) yield responses;
   }
 }

@@ -64,6 +64,21 @@ function backoffMs(attempt) {
   return Math.min(BACKOFF_MAX_MS, 100 * 2 ** attempt) * (0.5 + Math.random() / 2);
 }
 
+/**
+ * Returns the failure that a stream's last response reports, or undefined if only its leader has changed.
+ * @param {api.StreamEnded} ended
+ */
+function failureOf(ended) {
+  const reason = ended.reason.replace("ERROR_REASON_", "");
+  // A node that is cut off sends `interrupted` first.
+  if (reason === "NOT_LEADER") return undefined;
+  return new ApiError({
+    reason,
+    message: reason,
+    retryAfterMs: Number(ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0),
+  });
+}
+
 /** Returns a function that makes one stream count toward `total`, or not. @param {{value: number}} total */
 function counterOf(total) {
   let isCounted = false;
@@ -294,26 +309,19 @@ export class Connection {
     this.#streams.set(attempt, url);
     try {
       const options = { token: this.token, signal: AbortSignal.any([signal, attempt.signal]) };
-      for await (const response of serverStream(url, method, request, options)) {
+      for await (const responses of serverStream(url, method, request, options)) {
         timers.splice(0).forEach(clearTimeout);
-        // A heartbeat for proxies has no field set.
-        if (Object.values(response).every((value) => value === "0")) continue;
-        if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
-        if (response.ended) {
-          const reason = response.ended.reason.replace("ERROR_REASON_", "");
-          // A node that is cut off sends `interrupted` first.
-          if (reason === "NOT_LEADER") return undefined;
-          return new ApiError({
-            reason,
-            message: reason,
-            retryAfterMs: Number(response.ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0),
-          });
-        }
-        this.#answered(url);
-        try {
-          onResponse(response);
-        } catch (bug) {
-          reportError(bug);
+        for (const response of responses) {
+          // A heartbeat for proxies has no field set.
+          if (Object.values(response).every((value) => value === "0")) continue;
+          if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
+          if (response.ended) return failureOf(response.ended);
+          this.#answered(url);
+          try {
+            onResponse(response);
+          } catch (bug) {
+            reportError(bug);
+          }
         }
       }
       return new ApiError({ reason: "NODE_DRAINING" });
