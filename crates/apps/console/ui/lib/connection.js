@@ -65,7 +65,7 @@ function backoffMs(attempt) {
 }
 
 /**
- * Returns the failure that a stream's last response reports, or undefined if only its leader has changed.
+ * Returns the failure that a stream's last response reports, or undefined if it ended for a leader change.
  * @param {api.StreamEnded} ended
  */
 function failureOf(ended) {

@@ -47,8 +47,8 @@ impl OpenTicket {
         self.typing_until = is_typing.then(|| Instant::now() + TYPING_LIFETIME);
     }
 
-    /// Returns true if the ticket has a live chat that does not belong to `user`. A chat that has
-    /// returned to its queue belongs to no one, although its ticket keeps the assignee.
+    /// Returns true if the ticket has a live chat that does not belong to `user`. That includes
+    /// one that has returned to its queue, although its ticket keeps the assignee.
     pub fn has_others_chat(&self, user: &str) -> bool {
         self.is_live && (self.is_released || self.assignee != user)
     }
