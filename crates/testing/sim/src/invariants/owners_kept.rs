@@ -53,13 +53,19 @@ fn sets(entry: &TicketEntry, field: &str, value: &str) -> bool {
     entry.changes.iter().any(|change| change.field == field && change.to == value)
 }
 
+/// Returns true if a ticket is or was in the private queue. A merge moves a ticket there without an
+/// entry for the queue, so this looks for the move that has ended the stay.
+fn was_private(timeline: &Timeline) -> bool {
+    let mut changes = timeline.entries.iter().flat_map(|entry| &entry.changes);
+    timeline.ticket.queue == PRIVATE_QUEUE
+        || changes.any(|change| change.field == "queue" && change.from == PRIVATE_QUEUE)
+}
+
 fn has_reason(facts: &OwnerFacts, timeline: &Timeline, from: &str, to: &str) -> bool {
     let ticket = &timeline.ticket;
     let mut rules = timeline.entries.iter().filter(|entry| entry.kind() == EntryKind::RuleRan);
-    let was_private = ticket.queue == PRIVATE_QUEUE
-        || timeline.entries.iter().any(|entry| sets(entry, "queue", PRIVATE_QUEUE));
-    let has_lost_access =
-        (was_private && !is_member(from)) || facts.restricted_accounts.contains(&ticket.account);
+    let has_lost_access = (was_private(timeline) && !is_member(from))
+        || facts.restricted_accounts.contains(&ticket.account);
     facts.has_act(&ticket.ticket_id, to)
         || (to == ABSENTEE && rules.any(|entry| sets(entry, "assignee", to)))
         || (to.is_empty() && has_lost_access)
@@ -122,6 +128,14 @@ mod tests {
         for to in ["", "fra-0", ABSENTEE] {
             assert!(check_change(EntryKind::Changed, to, "mail").is_err(), "{to}");
         }
+    }
+
+    #[test]
+    fn stay_in_the_private_queue_counts_if_only_its_end_has_an_entry() {
+        let ticket = Ticket { queue: "mail".to_owned(), ..Ticket::default() };
+        let changes = vec![FieldChange::new("queue", PRIVATE_QUEUE, "mail")];
+        let entries = vec![TicketEntry { changes, ..TicketEntry::default() }];
+        assert!(has_reason(&OwnerFacts::default(), &Timeline { ticket, entries }, "fra-1", ""));
     }
 
     #[test]
