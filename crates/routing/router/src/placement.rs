@@ -15,6 +15,7 @@ use acd::conversation::Conversation;
 use acd::cross_cell::REMOTE_REQUESTS_MAX;
 use acd::indexes::QueueSortKey;
 use acd::{CellLoad, FreeAgent};
+use mutants::mutant;
 use types::ids::{AgentId, CellId, ConversationId, OfferId, QueueId};
 
 use crate::peers::Peers;
@@ -214,7 +215,8 @@ impl Placer<'_, '_> {
             return;
         }
         let max_cost_ms = if is_deferred { 0 } else { cost_budget_ms(self.inputs, candidate) };
-        let unasked = self.inputs.cells.iter().filter(|cell| !asked.contains(cell));
+        let unasked =
+            self.inputs.cells.iter().filter(|cell| !asked.contains(cell) || mutant!(ClaimedTwice));
         let mut samples =
             Vec::from_iter(unasked.map(|cell| self.sample(*cell, candidate, max_cost_ms)));
         if is_deferred {
