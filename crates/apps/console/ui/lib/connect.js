@@ -167,10 +167,8 @@ export async function unary(url, method, request, { token, timeoutMs, signal, ke
 }
 
 /**
- * Sends one request on a streaming RPC, and yields the responses until the stream ends.
- *
- * Responses that arrive together are yielded in one array, which is never empty. Preact renders in a microtask, so
- * yielding them one by one would render a backlog once for each response, and block the page meanwhile.
+ * Sends one request on a streaming RPC, and yields the responses until the stream ends. Responses that arrive together
+ * are in one array, so that the page renders them once.
  * @param {string} url @param {string} method @param {unknown} request
  * @param {{token: string, signal: AbortSignal}} options
  * @returns {AsyncGenerator<any[]>}
