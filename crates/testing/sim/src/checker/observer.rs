@@ -159,7 +159,7 @@ impl NodeObserver {
             }
         }
         while let Some((group, index)) = applied.next().await {
-            // A follower that installs a snapshot briefly keeps the entries that it replaces.
+            // The polls report the followers' entries.
             if inspector.leadership(group).is_some_and(|leadership| leadership.is_self) {
                 self.report_entries(inspector, group, index).await;
             }
@@ -271,6 +271,10 @@ impl NodeObserver {
     }
 
     async fn report_entries(&mut self, inspector: &NodeInspector, group: u32, applied: u64) {
+        // The replica has installed a snapshot, and has not yet purged the entries that it replaces.
+        if inspector.last_log(group) < applied {
+            return;
+        }
         let next = self.next.entry(group).or_default();
         while *next <= applied {
             // A failed log cannot be read. The node handles that failure itself.
