@@ -159,7 +159,7 @@ impl NodeObserver {
             }
         }
         while let Some((group, index)) = applied.next().await {
-            // The polls report the followers' entries.
+            // A follower's entries are reported at the next poll.
             if inspector.leadership(group).is_some_and(|leadership| leadership.is_self) {
                 self.report_entries(inspector, group, index).await;
             }

@@ -53,8 +53,8 @@ fn sets(entry: &TicketEntry, field: &str, value: &str) -> bool {
     entry.changes.iter().any(|change| change.field == field && change.to == value)
 }
 
-/// Returns true if a ticket is or was in the private queue. A merge moves a ticket there without an
-/// entry for the queue, so this looks for the move that has ended the stay.
+/// Returns true if a ticket is or was in the private queue. It looks for a move out of the queue,
+/// because a merge moves a ticket into it without logging the change.
 fn was_private(timeline: &Timeline) -> bool {
     let mut changes = timeline.entries.iter().flat_map(|entry| &entry.changes);
     timeline.ticket.queue == PRIVATE_QUEUE
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn stay_in_the_private_queue_counts_if_only_its_end_has_an_entry() {
+    fn move_out_of_the_private_queue_shows_that_a_ticket_was_private() {
         let ticket = Ticket { queue: "mail".to_owned(), ..Ticket::default() };
         let changes = vec![FieldChange::new("queue", PRIVATE_QUEUE, "mail")];
         let entries = vec![TicketEntry { changes, ..TicketEntry::default() }];
