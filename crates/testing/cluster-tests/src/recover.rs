@@ -10,6 +10,7 @@ use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
 use server::dev::{DevOptions, SITES, config};
 use server::{Node, RecoverError, plan_recovery, recover, run};
+use storage::{Wal, WalOptions};
 use tokio::time::timeout;
 
 use crate::conversations::{
@@ -136,6 +137,24 @@ async fn recovery_refuses_node_without_any_cell() {
     dev.shutdown().await;
     let refused = recover(&config, &env, &[]).await.unwrap_err();
     assert!(matches!(refused, RecoverError::NoCell), "{refused}");
+}
+
+/// A node that stops between installing a snapshot and purging its log is in this state. Entries
+/// that recovery appended to such a log would be hidden by the snapshot.
+#[tokio::test(start_paused = true)]
+async fn recovery_refuses_log_that_ends_before_its_snapshot() {
+    let env = memory::env(99);
+    formed_with(&env, options()).await.shutdown().await;
+    let survivor = config(&options(), 0);
+    // The first recovery leaves a snapshot of each group.
+    recover(&survivor, &env, &[]).await.unwrap();
+    let log_dir = Path::new("/cluster/sha/log");
+    let (wal, _) = Wal::open(&env, log_dir, WalOptions::small()).await.unwrap();
+    wal.group(*wal.groups().last().unwrap()).clear().await.unwrap();
+    wal.close().await;
+
+    let refused = recover(&survivor, &env, &[]).await.unwrap_err();
+    assert!(matches!(refused, RecoverError::SnapshotAhead { .. }), "{refused}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,7 @@
 //! The IMAP commands that the adapter needs (RFC 3501 and RFC 2177).
 //!
-//! Responses are parsed by async-imap's parser. Its client is not used, because it reports a failed
-//! or interrupted `SEARCH` or `FETCH` as an empty result, which would skip mail, and because it
-//! logs passwords and mail at the trace level.
+//! async-imap is not used, because it reports a failed or interrupted `SEARCH` or `FETCH` as an
+//! empty result, which would skip mail, and because it logs passwords and mail at the trace level.
 //!
 //! Invariant: reading needs only `SELECT` and `UID FETCH`. Providers implement `SEARCH`, `IDLE`,
 //! `UIDNEXT` and partial fetches in part or not at all, so each has a substitute.
@@ -10,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_imap::imap_proto::{AttributeValue, Capability, MailboxDatum, Response, ResponseCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -20,6 +18,10 @@ use time_units::DAY_MS;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::credentials::Secret;
+use crate::imap_response::{
+    Fetched, fetched, has_capability, literal_length, number_before, number_in_code,
+    search_results, starts_with,
+};
 use crate::refusals::{self, ImapPhase as Phase};
 use crate::settings::{Account, Security};
 use crate::wire::{SIGN_IN_TIMEOUT, Wire, fault, within};
@@ -74,21 +76,13 @@ impl Wanted {
     }
 
     /// Applies the same criteria to a mail's flags and date. A mail without them is wanted.
-    fn matches(self, attributes: &[AttributeValue<'_>]) -> bool {
-        let mut is_unseen = true;
-        let mut arrival_s = i64::MAX;
-        for attribute in attributes {
-            match attribute {
-                AttributeValue::Flags(flags) => {
-                    is_unseen = !flags.iter().any(|flag| flag.eq_ignore_ascii_case(r"\Seen"));
-                }
-                AttributeValue::InternalDate(date) => {
-                    let date = DateTime::parse_rfc822(&format!("{}\n", date.replacen('-', " ", 2)));
-                    arrival_s = date.map_or(i64::MAX, |date| date.to_timestamp());
-                }
-                _ => {}
-            }
-        }
+    fn matches(self, mail: &Fetched<'_>) -> bool {
+        let is_unseen = !mail.is_seen;
+        let arrival = mail
+            .arrival
+            .as_ref()
+            .and_then(|date| DateTime::parse_rfc822(&format!("{}\n", date.replacen('-', " ", 2))));
+        let arrival_s = arrival.map_or(i64::MAX, |date| date.to_timestamp());
         match self {
             Self::All => true,
             Self::Unseen => is_unseen,
@@ -171,18 +165,9 @@ impl Session {
         let reply = self.command(&format!("SELECT {}", quoted(&self.mailbox))).await;
         self.phase = Phase::Reading;
         let reply = reply??;
-        let mut validity = None;
-        let mut next_uid = None;
-        for response in parsed(&reply) {
-            if let Response::Data { outcome, .. } = response {
-                match outcome.code {
-                    Some(ResponseCode::UidValidity(value)) => validity = Some(value),
-                    Some(ResponseCode::UidNext(value)) => next_uid = Some(value),
-                    _ => {}
-                }
-            }
-        }
-        Ok((validity.ok_or_else(|| failure("reports no UIDVALIDITY"))?, next_uid))
+        let code = |name| reply.iter().rev().find_map(|response| number_in_code(response, name));
+        let validity = code("UIDVALIDITY").ok_or_else(|| failure("reports no UIDVALIDITY"))?;
+        Ok((validity, code("UIDNEXT")))
     }
 
     /// Opens the mailbox again, and fails if its UIDs have changed.
@@ -241,10 +226,11 @@ impl Session {
             }
         }
         let offer = session.attempt("CAPABILITY").await?.unwrap_or_default();
-        if has_capability(&offer, "IDLE") {
+        let offers = |name| offer.iter().any(|response| has_capability(response, name));
+        if offers("IDLE") {
             session.idle = Support::Untried;
         }
-        if has_capability(&offer, "ID") {
+        if offers("ID") {
             // NetEase opens a mailbox only for a client that has identified itself.
             let version = env!("CARGO_PKG_VERSION");
             let id = format!(r#"ID ("name" "Antiphon" "version" "{version}")"#);
@@ -296,8 +282,7 @@ impl Session {
             self.search(&format!("{}:*", self.initial_uid.max(1))).await?;
         }
         if found.is_none() || self.search != Support::Works {
-            let pick =
-                |attributes: Vec<AttributeValue<'_>>| wanted.matches(&attributes).then_some(());
+            let pick = |mail: Fetched<'_>| wanted.matches(&mail).then_some(());
             match self.fetch(&range, "UID FLAGS INTERNALDATE", pick).await? {
                 Ok(mails) => found = Some(mails.into_keys().collect()),
                 Err(refusal) if found.is_none() => return Err(refusal),
@@ -325,8 +310,7 @@ impl Session {
         };
         let mut uids = Vec::new();
         for raw in reply.iter().filter(|raw| starts_with(raw, "* SEARCH")) {
-            let Ok((_, Response::MailboxData(MailboxDatum::Search(found)))) = Response::parse(raw)
-            else {
+            let Some(found) = search_results(raw) else {
                 return Ok(None);
             };
             uids.extend(found);
@@ -344,13 +328,7 @@ impl Session {
 
     /// Returns a mail's size, or `None` if the server does not provide it.
     pub async fn size(&mut self, uid: u32) -> Result<Option<usize>, ProviderError> {
-        let pick = |attributes: Vec<AttributeValue<'_>>| {
-            attributes.iter().find_map(|attribute| match attribute {
-                AttributeValue::Rfc822Size(size) => Some(*size as usize),
-                _ => None,
-            })
-        };
-        let sizes = self.fetch(&uid.to_string(), "RFC822.SIZE", pick).await?;
+        let sizes = self.fetch(&uid.to_string(), "RFC822.SIZE", |mail| mail.size).await?;
         Ok(sizes.unwrap_or_default().remove(&uid))
     }
 
@@ -373,12 +351,7 @@ impl Session {
     ) -> Result<BTreeMap<u32, Bytes>, ProviderError> {
         self.reply_bytes_max = self.reply_bytes_max.max(REPLY_BYTES_MAX + uids.len() * bytes_max);
         let set = Vec::from_iter(uids.iter().map(u32::to_string)).join(",");
-        let pick = |attributes: Vec<AttributeValue<'_>>| {
-            attributes.into_iter().find_map(|attribute| match attribute {
-                AttributeValue::BodySection { data, .. } => Some(Bytes::from(data?.into_owned())),
-                _ => None,
-            })
-        };
+        let pick = |mail: Fetched<'_>| Some(Bytes::from(mail.section?.into_owned()));
         Ok(self.fetch(&set, &format!("BODY.PEEK{section}"), pick).await?.unwrap_or_default())
     }
 
@@ -387,20 +360,12 @@ impl Session {
         &mut self,
         set: &str,
         items: &str,
-        pick: impl Fn(Vec<AttributeValue<'_>>) -> Option<T>,
+        pick: impl Fn(Fetched<'_>) -> Option<T>,
     ) -> Result<Result<BTreeMap<u32, T>, ProviderError>, ProviderError> {
         let reply = self.attempt(&format!("UID FETCH {set} ({items})")).await?;
         Ok(reply.map(|reply| {
-            let mut found = BTreeMap::new();
-            for response in parsed(&reply) {
-                let Response::Fetch(_, attributes) = response else { continue };
-                let uid = attributes.iter().find_map(|attribute| match attribute {
-                    AttributeValue::Uid(uid) => Some(*uid),
-                    _ => None,
-                });
-                found.extend(uid.zip(pick(attributes)));
-            }
-            found
+            let mails = reply.iter().filter_map(|response| fetched(response));
+            mails.filter_map(|mail| Some((mail.uid?, pick(mail)?))).collect()
         }))
     }
 
@@ -543,7 +508,7 @@ impl Session {
         if starts_with(&response, "* BYE") {
             return Err(self.refusal(&response[2..]));
         }
-        // IMAP forbids NUL, but some servers pass it on from a mail, which would not parse.
+        // IMAP forbids NUL, but some servers pass it on from a mail.
         for byte in response.iter_mut().filter(|byte| **byte == 0) {
             *byte = b' ';
         }
@@ -556,42 +521,6 @@ impl Session {
         }
         Ok(response)
     }
-}
-
-/// Returns the number in a response such as `* 7 EXISTS`, if it has this name.
-fn number_before(response: &[u8], name: &str) -> Option<u32> {
-    let mut words = response.strip_prefix(b"* ")?.split(|byte| *byte == b' ');
-    let number = std::str::from_utf8(words.next()?).ok()?.parse().ok()?;
-    starts_with(words.next()?, name).then_some(number)
-}
-
-/// Returns the length of the literal that `line` announces, as in `BODY[] {42}`.
-fn literal_length(line: &[u8]) -> Option<usize> {
-    let line = line.strip_suffix(b"}\r\n")?;
-    let digits = line.rsplit(|byte| *byte == b'{').next()?;
-    std::str::from_utf8(digits).ok()?.parse().ok()
-}
-
-/// Parses the responses, and skips those of unknown extensions.
-fn parsed(reply: &[Vec<u8>]) -> impl Iterator<Item = Response<'_>> {
-    // The parser recurses into nested lists, and no response that the adapter asks for has many.
-    let is_flat = |raw: &&Vec<u8>| {
-        let line = raw.iter().take_while(|byte| **byte != b'\n');
-        line.filter(|byte| **byte == b'(').count() <= 16
-    };
-    let responses = reply.iter().filter(is_flat);
-    responses.filter_map(|raw| Some(Response::parse(raw).ok()?.1))
-}
-
-fn has_capability(reply: &[Vec<u8>], name: &str) -> bool {
-    let is_named = |capability: &Capability<'_>| matches!(capability, Capability::Atom(atom) if atom.eq_ignore_ascii_case(name));
-    parsed(reply)
-        .any(|response| matches!(response, Response::Capabilities(all) if all.iter().any(is_named)))
-}
-
-fn starts_with(response: &[u8], prefix: &str) -> bool {
-    let start = response.get(..prefix.len());
-    start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
 }
 
 fn quoted(text: &str) -> String {

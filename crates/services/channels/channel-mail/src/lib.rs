@@ -24,6 +24,7 @@ mod credentials;
 mod graph;
 mod header_text;
 mod imap;
+mod imap_response;
 mod inbound;
 mod mailbox;
 mod mime;

@@ -158,6 +158,40 @@ async fn reply_in_gbk_is_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_is_read_despite_malformed_responses() {
+    let nested = "(".repeat(100_000);
+    let nested = format!("* 2 FETCH (RFC822 {{1}}\r\na BODYSTRUCTURE {nested})\r\n");
+    let date = r#""01-Jan-2026 00:00:00 +0000""#;
+    for (after_code, date, unsolicited) in [
+        ("成功", date, ""),
+        ("", "NIL", ""),
+        ("", "nil", ""),
+        ("", date, "* METADATA \"\" (/shared/comment {1}\r\né)\r\n"),
+        ("", date, nested.as_str()),
+    ] {
+        let env = platform::memory::env(1);
+        let mut listener = env.network.listen(([127, 0, 0, 1], 143).into()).await.unwrap();
+        let adapter = build(&env, &[]).await.unwrap();
+        let mail = "From: ann@example.org\r\n\r\nINTERNALDATE NIL (((((((((((((((((( é";
+        let dialog = format!(
+            "* OK\r\nA1 OK\r\nA2 OK\r\n* 1 EXISTS\r\n* OK [UIDVALIDITY 1]{after_code}\r\n\
+             * OK [UIDNEXT 2]\r\nA3 OK\r\nA4 BAD\r\n{unsolicited}\
+             * 1 FETCH (UID 1 FLAGS () INTERNALDATE {date})\r\nA5 OK\r\n\
+             * 1 FETCH (UID 1 BODY[]<0> {{{}}}\r\n{mail})\r\nA6 OK\r\n",
+            mail.len()
+        );
+        let server = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.write_all(dialog.as_bytes()).await.unwrap();
+            connection
+        };
+        let mut cursor = String::new();
+        let texts = tokio::join!(poll(&adapter, &mut cursor), server).0;
+        assert_eq!(texts, ["INTERNALDATE NIL (((((((((((((((((( é"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn refused_relaying_concerns_the_account_only_without_a_sign_in() {
     for (smtp_auth, scope) in [("true", Scope::Message), ("false", Scope::Account)] {
         let (servers, adapter) = start(&[("smtp_auth", smtp_auth)]).await;

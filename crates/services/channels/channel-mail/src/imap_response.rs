@@ -1,0 +1,230 @@
+//! Reads the IMAP responses that the adapter needs (RFC 3501, sections 7 and 9).
+//!
+//! Each function takes one complete response, including its literals. The functions accept more
+//! than the grammar does, because a response that is skipped may be a mail that is never read.
+//!
+//! The imap-proto crate is not used, because it panics on some malformed responses, and overflows
+//! the stack on deeply nested lists.
+
+use std::borrow::Cow;
+use std::str::FromStr;
+
+/// The items of a `FETCH` response. Those that are absent, `NIL` or malformed are `None`.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fetched<'a> {
+    pub uid: Option<u32>,
+    /// True if `FLAGS` includes `\Seen`.
+    pub is_seen: bool,
+    /// `INTERNALDATE`, as in `01-Jan-2026 00:00:00 +0000`.
+    pub arrival: Option<String>,
+    /// `RFC822.SIZE`, in bytes.
+    pub size: Option<usize>,
+    /// The content of the first `BODY[...]` item that has any.
+    pub section: Option<Cow<'a, [u8]>>,
+}
+
+/// Reads a `FETCH` response up to its first malformed item. Returns `None` for other responses.
+pub(crate) fn fetched(response: &[u8]) -> Option<Fetched<'_>> {
+    number_before(response, "FETCH")?;
+    let mut tokens = Tokens { rest: response };
+    tokens.find(|token| *token == Token::Open)?;
+    let mut mail = Fetched::default();
+    while let (Some(Token::Atom(name)), Some(value)) = (tokens.next(), tokens.next()) {
+        let is_named = |wanted: &str| name.eq_ignore_ascii_case(wanted.as_bytes());
+        match value {
+            Token::Atom(digits) if is_named("UID") => mail.uid = number(digits),
+            Token::Atom(digits) if is_named("RFC822.SIZE") => mail.size = number(digits),
+            Token::String(date) if is_named("INTERNALDATE") => {
+                mail.arrival = String::from_utf8(date.into_owned()).ok();
+            }
+            Token::String(content) if starts_with(name, "BODY[") => {
+                mail.section.get_or_insert(content);
+            }
+            Token::Open if is_named("FLAGS") => mail.is_seen = tokens.finish_list(br"\Seen"),
+            Token::Open => {
+                tokens.finish_list(b"");
+            }
+            Token::Close => break,
+            Token::Atom(_) | Token::String(_) => {}
+        }
+    }
+    Some(mail)
+}
+
+/// Returns the numbers in a `SEARCH` response, or `None` if it has anything else.
+pub(crate) fn search_results(response: &[u8]) -> Option<Vec<u32>> {
+    words(response).skip(2).map(number).collect()
+}
+
+/// Returns true if this is a `CAPABILITY` response that includes `name`.
+pub(crate) fn has_capability(response: &[u8], name: &str) -> bool {
+    starts_with(response, "* CAPABILITY ")
+        && words(response).any(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Returns the number in a response such as `* OK [UIDNEXT 7]`, if its code has this name.
+pub(crate) fn number_in_code(response: &[u8], name: &str) -> Option<u32> {
+    let before_text = response.split(|byte| *byte == b']').next()?;
+    let mut words = words(before_text).skip(2);
+    let code = words.next()?.strip_prefix(b"[")?;
+    number(words.next()?).filter(|_| code.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Returns the number in a response such as `* 7 EXISTS`, if it has this name.
+pub(crate) fn number_before(response: &[u8], name: &str) -> Option<u32> {
+    let mut words = words(response.strip_prefix(b"* ")?);
+    let number = number(words.next()?)?;
+    starts_with(words.next()?, name).then_some(number)
+}
+
+/// Returns the length of the literal that `line` announces, as in `BODY[] {42}`.
+pub(crate) fn literal_length(line: &[u8]) -> Option<usize> {
+    let line = line.strip_suffix(b"}\r\n")?;
+    number(line.rsplit(|byte| *byte == b'{').next()?)
+}
+
+/// Returns true if `text` begins with `prefix`, in either case.
+pub(crate) fn starts_with(text: &[u8], prefix: &str) -> bool {
+    let start = text.get(..prefix.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+}
+
+fn words(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty())
+}
+
+fn number<T: FromStr>(digits: &[u8]) -> Option<T> {
+    std::str::from_utf8(digits).ok()?.parse().ok()
+}
+
+#[derive(PartialEq, Eq)]
+enum Token<'a> {
+    Open,
+    Close,
+    /// A name, a number, a flag or `NIL`.
+    Atom(&'a [u8]),
+    /// The content of a quoted string or a literal.
+    String(Cow<'a, [u8]>),
+}
+
+/// Splits a response into tokens, and ends at the first that is incomplete.
+struct Tokens<'a> {
+    rest: &'a [u8],
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = Token<'a>;
+
+    fn next(&mut self) -> Option<Token<'a>> {
+        self.rest = self.rest.trim_ascii_start();
+        match self.rest.first()? {
+            b'(' => self.consume(1).map(|_| Token::Open),
+            b')' => self.consume(1).map(|_| Token::Close),
+            b'"' => self.quoted().map(|content| Token::String(content.into())),
+            b'{' => self.literal().map(|content| Token::String(content.into())),
+            _ => self.atom().map(Token::Atom),
+        }
+    }
+}
+
+impl<'a> Tokens<'a> {
+    /// Reads the rest of an open list, and of the lists in it. Returns true if it has this atom.
+    fn finish_list(&mut self, wanted: &[u8]) -> bool {
+        let mut depth = 1_usize;
+        let mut is_found = false;
+        while depth > 0
+            && let Some(token) = self.next()
+        {
+            match token {
+                Token::Open => depth += 1,
+                Token::Close => depth -= 1,
+                Token::Atom(atom) => is_found |= atom.eq_ignore_ascii_case(wanted),
+                Token::String(_) => {}
+            }
+        }
+        is_found
+    }
+
+    fn atom(&mut self) -> Option<&'a [u8]> {
+        // The name of a section may have spaces and lists, as in `BODY[HEADER.FIELDS (TO)]<0>`.
+        let section = if starts_with(self.rest, "BODY[") { self.offset_of(b']')? } else { 0 };
+        let is_part = |byte: &&u8| !byte.is_ascii_whitespace() && !b"()".contains(byte);
+        self.consume(section + self.rest.iter().skip(section).take_while(is_part).count())
+    }
+
+    fn quoted(&mut self) -> Option<Vec<u8>> {
+        let mut bytes = self.rest.get(1..)?.iter();
+        let mut content = Vec::new();
+        loop {
+            match bytes.next()? {
+                b'"' => break,
+                b'\\' => content.push(*bytes.next()?),
+                byte => content.push(*byte),
+            }
+        }
+        self.rest = bytes.as_slice();
+        Some(content)
+    }
+
+    fn literal(&mut self) -> Option<&'a [u8]> {
+        let announcement = self.consume(self.offset_of(b'\n')? + 1)?;
+        self.consume(literal_length(announcement)?)
+    }
+
+    fn offset_of(&self, wanted: u8) -> Option<usize> {
+        self.rest.iter().position(|byte| *byte == wanted)
+    }
+
+    fn consume(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.rest.split_off(..length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetch_items_are_read_in_any_order_among_unknown_ones() {
+        let response = b"* 3 fetch (MODSEQ (9) X-GM-LABELS (\"a) \\\" (\" (\\Seen) {2}\r\n)()\
+            BODY[HEADER.FIELDS (TO)]<0> {9}\r\n) UID 1\r\n FLAGS (a[ \\SEEN ) X NIL \
+            INTERNALDATE \" 1-Jan-2026 00:00:00 +0000\" RFC822.SIZE 44 uid 7 )\r\n";
+        let expected = Fetched {
+            uid: Some(7),
+            is_seen: true,
+            arrival: Some(" 1-Jan-2026 00:00:00 +0000".to_owned()),
+            size: Some(44),
+            section: Some(b") UID 1\r\n".into()),
+        };
+        assert_eq!(fetched(response), Some(expected));
+    }
+
+    #[test]
+    fn section_may_be_quoted_empty_or_missing() {
+        for (value, expected) in [
+            (r#""a \"b\" \\""#, Some(r#"a "b" \"#)),
+            (r#""""#, Some("")),
+            ("{0}\r\n", Some("")),
+            ("NIL", None),
+            ("{99}\r\nshort", None),
+            ("\"unfinished", None),
+        ] {
+            let response = format!("* 1 FETCH (UID 7 BODY[] {value})\r\n");
+            let mail = fetched(response.as_bytes()).unwrap();
+            assert_eq!((mail.uid, mail.section.as_deref()), (Some(7), expected.map(str::as_bytes)));
+        }
+    }
+
+    #[test]
+    fn other_responses_are_not_mistaken_for_the_wanted_one() {
+        assert_eq!(fetched(b"* OK FETCH (UID 7)\r\n"), None);
+        assert_eq!(number_in_code(b"* OK [UIDNEXT 7]\xde\r\n", "UIDNEXT"), Some(7));
+        assert_eq!(number_in_code(b"* OK [UNSEEN 7] [UIDNEXT 8]\r\n", "UIDNEXT"), None);
+        assert!(has_capability(b"* CAPABILITY IMAP4rev1 idle\r\n", "IDLE"));
+        assert!(!has_capability(b"* CAPABILITY IMAP4rev1 IDLE\r\n", "ID"));
+        assert!(!has_capability(b"* OK no IDLE here\r\n", "IDLE"));
+        assert_eq!(search_results(b"* SEARCH 2 10 \r\n"), Some(vec![2, 10]));
+        assert_eq!(search_results(b"* SEARCH\r\n"), Some(Vec::new()));
+        assert_eq!(search_results(b"* SEARCH 2:10\r\n"), None);
+    }
+}
