@@ -269,7 +269,6 @@ async fn rewrite_groups(
     wal: &Wal,
     env: &Env,
 ) -> Result<String, RecoverError> {
-    verified.check_log(wal)?;
     let local_member = member(verified.state, verified.node).ok_or(RecoverError::NoCluster)?;
     let dir = data.path().to_owned();
     let keyring = cluster_key::load(env, &dir).await?;
@@ -328,7 +327,9 @@ impl<'a> VerifiedDirectory<'a> {
         // count. A damaged cell does, because only the operator may give it up.
         let has = |id: CellId| {
             let is_started = |found: &VerifyReport| {
-                found.last + found.uncommitted > 0 || found.violation.is_some()
+                found.last + found.uncommitted > 0
+                    || found.is_snapshot_ahead
+                    || found.violation.is_some()
             };
             has_replica(state, id, node)
                 && report.groups.iter().any(|found| found.group == id.0 && is_started(found))
@@ -345,6 +346,9 @@ impl<'a> VerifiedDirectory<'a> {
             groups: &report.groups,
             lost,
         };
+        if let Some(found) = verified.surviving_groups().find(|found| found.is_snapshot_ahead) {
+            return Err(RecoverError::SnapshotAhead { group: verified.name_of(found) });
+        }
         let broken =
             verified.surviving_groups().find_map(|found| Some((found, found.violation.as_ref()?)));
         match broken {
@@ -371,17 +375,6 @@ impl<'a> VerifiedDirectory<'a> {
         match found.group {
             CONTROL_GROUP => CONTROL_NAME.to_owned(),
             cell => self.state.cell_name(CellId(cell)),
-        }
-    }
-
-    fn check_log(&self, wal: &Wal) -> Result<(), RecoverError> {
-        let is_ahead = |found: &&VerifyReport| {
-            let log = wal.group(GroupId(found.group));
-            log.last().map_or(0, |end| end.index) < found.last
-        };
-        match self.surviving_groups().find(is_ahead) {
-            Some(found) => Err(RecoverError::SnapshotAhead { group: self.name_of(found) }),
-            None => Ok(()),
         }
     }
 

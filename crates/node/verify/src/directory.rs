@@ -424,6 +424,7 @@ struct GroupReplay {
     verifier: Verifier,
     filter: CommittedFilter,
     from_snapshot: Option<u64>,
+    is_snapshot_ahead: bool,
     /// The temporary table that holds the records, once there are many.
     table: Option<Table>,
     /// Index and hash of a snapshot to compare the replayed state with. Set if the log reaches back
@@ -458,6 +459,7 @@ impl GroupReplay {
             verifier,
             filter,
             from_snapshot: from.map(|loaded| loaded.index),
+            is_snapshot_ahead: loaded.is_some_and(|loaded| survey.last.unwrap_or(0) < loaded.index),
             table: None,
             compare_at: compared.map(|loaded| (loaded.index, loaded.hash)),
             first: None,
@@ -551,6 +553,7 @@ impl GroupReplay {
             entries: stats.entries,
             uncommitted: last.unwrap_or(0).saturating_sub(committed.unwrap_or(0)),
             from_snapshot: self.from_snapshot,
+            is_snapshot_ahead: self.is_snapshot_ahead,
             skipped: self.filter.skips.iter().copied().collect(),
             checkpoints: stats.checkpoints,
             conversations: cell.map_or(0, |cell| cell.state().meta().conversations),

@@ -103,6 +103,8 @@ pub struct VerifyReport {
     /// Index of the snapshot that the replay started from, or `None` if it started from the empty
     /// state.
     pub from_snapshot: Option<u64>,
+    /// True if the log ends before the snapshot, because the node stopped while installing it.
+    pub is_snapshot_ahead: bool,
     /// Indexes of the entries that operators marked to be skipped.
     pub skipped: Vec<u64>,
     /// Number of checkpoints that were compared.

@@ -168,7 +168,7 @@ async fn every_address_of_a_seed_name_is_tried() {
 }
 
 /// Copies a directory whose files are all small.
-async fn copy_dir(env: &Env, from: &str, to: &str) {
+pub(super) async fn copy_dir(env: &Env, from: &str, to: &str) {
     let mut pending = vec![std::path::PathBuf::new()];
     while let Some(dir) = pending.pop() {
         let [from, to] = [from, to].map(|root| std::path::Path::new(root).join(&dir));

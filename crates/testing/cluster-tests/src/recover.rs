@@ -10,9 +10,9 @@ use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
 use server::dev::{DevOptions, SITES, config};
 use server::{Node, RecoverError, plan_recovery, recover, run};
-use storage::{Wal, WalOptions};
 use tokio::time::timeout;
 
+use crate::address_change::copy_dir;
 use crate::conversations::{
     WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,
 };
@@ -139,22 +139,24 @@ async fn recovery_refuses_node_without_any_cell() {
     assert!(matches!(refused, RecoverError::NoCell), "{refused}");
 }
 
-/// A node that stops between installing a snapshot and purging its log is in this state. Entries
-/// that recovery appended to such a log would be hidden by the snapshot.
+/// A node that stops between installing a snapshot and purging its log is in this state. A recovery
+/// from its log would discard the entries that only the snapshot has.
 #[tokio::test(start_paused = true)]
 async fn recovery_refuses_log_that_ends_before_its_snapshot() {
     let env = memory::env(99);
     formed_with(&env, options()).await.shutdown().await;
-    let survivor = config(&options(), 0);
-    // The first recovery leaves a snapshot of each group.
+    copy_dir(&env, "/cluster/sha", "/behind").await;
+    let mut survivor = config(&options(), 0);
+    // A recovery leaves a snapshot of each group beyond the former end of its log.
     recover(&survivor, &env, &[]).await.unwrap();
-    let log_dir = Path::new("/cluster/sha/log");
-    let (wal, _) = Wal::open(&env, log_dir, WalOptions::small()).await.unwrap();
-    wal.group(*wal.groups().last().unwrap()).clear().await.unwrap();
-    wal.close().await;
+    copy_dir(&env, "/cluster/sha/snapshots", "/behind/snapshots").await;
+    survivor.node.data_dir = "/behind".to_owned();
 
-    let refused = recover(&survivor, &env, &[]).await.unwrap_err();
-    assert!(matches!(refused, RecoverError::SnapshotAhead { .. }), "{refused}");
+    let planned = plan_recovery(&survivor, &env, &[]).await.map(drop);
+    let recovered = recover(&survivor, &env, &[]).await.map(drop);
+    for result in [planned, recovered] {
+        assert!(matches!(result, Err(RecoverError::SnapshotAhead { .. })), "{result:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

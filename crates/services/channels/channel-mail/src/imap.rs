@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::credentials::Secret;
 use crate::imap_response::{
-    Fetched, fetched, has_capability, literal_length, number_before, number_in_code,
+    FetchItems, has_capability, literal_length, number_before, number_in_code, parse_fetch,
     search_results, starts_with,
 };
 use crate::refusals::{self, ImapPhase as Phase};
@@ -76,7 +76,7 @@ impl Wanted {
     }
 
     /// Applies the same criteria to a mail's flags and date. A mail without them is wanted.
-    fn matches(self, mail: &Fetched<'_>) -> bool {
+    fn matches(self, mail: &FetchItems<'_>) -> bool {
         let is_unseen = !mail.is_seen;
         let arrival = mail
             .arrival
@@ -282,7 +282,7 @@ impl Session {
             self.search(&format!("{}:*", self.initial_uid.max(1))).await?;
         }
         if found.is_none() || self.search != Support::Works {
-            let pick = |mail: Fetched<'_>| wanted.matches(&mail).then_some(());
+            let pick = |mail: FetchItems<'_>| wanted.matches(&mail).then_some(());
             match self.fetch(&range, "UID FLAGS INTERNALDATE", pick).await? {
                 Ok(mails) => found = Some(mails.into_keys().collect()),
                 Err(refusal) if found.is_none() => return Err(refusal),
@@ -328,7 +328,7 @@ impl Session {
 
     /// Returns a mail's size, or `None` if the server does not provide it.
     pub async fn size(&mut self, uid: u32) -> Result<Option<usize>, ProviderError> {
-        let sizes = self.fetch(&uid.to_string(), "RFC822.SIZE", |mail| mail.size).await?;
+        let sizes = self.fetch(&uid.to_string(), "RFC822.SIZE", |mail| mail.size_bytes).await?;
         Ok(sizes.unwrap_or_default().remove(&uid))
     }
 
@@ -351,7 +351,7 @@ impl Session {
     ) -> Result<BTreeMap<u32, Bytes>, ProviderError> {
         self.reply_bytes_max = self.reply_bytes_max.max(REPLY_BYTES_MAX + uids.len() * bytes_max);
         let set = Vec::from_iter(uids.iter().map(u32::to_string)).join(",");
-        let pick = |mail: Fetched<'_>| Some(Bytes::from(mail.section?.into_owned()));
+        let pick = |mail: FetchItems<'_>| Some(Bytes::from(mail.section?.into_owned()));
         Ok(self.fetch(&set, &format!("BODY.PEEK{section}"), pick).await?.unwrap_or_default())
     }
 
@@ -360,11 +360,11 @@ impl Session {
         &mut self,
         set: &str,
         items: &str,
-        pick: impl Fn(Fetched<'_>) -> Option<T>,
+        pick: impl Fn(FetchItems<'_>) -> Option<T>,
     ) -> Result<Result<BTreeMap<u32, T>, ProviderError>, ProviderError> {
         let reply = self.attempt(&format!("UID FETCH {set} ({items})")).await?;
         Ok(reply.map(|reply| {
-            let mails = reply.iter().filter_map(|response| fetched(response));
+            let mails = reply.iter().filter_map(|response| parse_fetch(response));
             mails.filter_map(|mail| Some((mail.uid?, pick(mail)?))).collect()
         }))
     }
@@ -508,7 +508,7 @@ impl Session {
         if starts_with(&response, "* BYE") {
             return Err(self.refusal(&response[2..]));
         }
-        // IMAP forbids NUL, but some servers pass it on from a mail.
+        // IMAP forbids NUL, but some servers pass it on from a mail. It has no place in a ticket.
         for byte in response.iter_mut().filter(|byte| **byte == 0) {
             *byte = b' ';
         }

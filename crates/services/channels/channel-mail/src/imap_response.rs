@@ -11,49 +11,59 @@ use std::str::FromStr;
 
 /// The items of a `FETCH` response. Those that are absent, `NIL` or malformed are `None`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fetched<'a> {
+pub(crate) struct FetchItems<'a> {
     pub uid: Option<u32>,
     /// True if `FLAGS` includes `\Seen`.
     pub is_seen: bool,
     /// `INTERNALDATE`, as in `01-Jan-2026 00:00:00 +0000`.
     pub arrival: Option<String>,
-    /// `RFC822.SIZE`, in bytes.
-    pub size: Option<usize>,
+    /// `RFC822.SIZE`.
+    pub size_bytes: Option<usize>,
     /// The content of the first `BODY[...]` item that has any.
     pub section: Option<Cow<'a, [u8]>>,
 }
 
-/// Reads a `FETCH` response up to its first malformed item. Returns `None` for other responses.
-pub(crate) fn fetched(response: &[u8]) -> Option<Fetched<'_>> {
+/// Reads what it can of a `FETCH` response. Returns `None` for other responses.
+pub(crate) fn parse_fetch(response: &[u8]) -> Option<FetchItems<'_>> {
     number_before(response, "FETCH")?;
     let mut tokens = Tokens { rest: response };
     tokens.find(|token| *token == Token::Open)?;
-    let mut mail = Fetched::default();
-    while let (Some(Token::Atom(name)), Some(value)) = (tokens.next(), tokens.next()) {
+    let mut mail = FetchItems::default();
+    let mut next = tokens.next();
+    while let Some(Token::Atom(name)) = next
+        && let Some(value) = tokens.next()
+    {
         let is_named = |wanted: &str| name.eq_ignore_ascii_case(wanted.as_bytes());
         match value {
-            Token::Atom(digits) if is_named("UID") => mail.uid = number(digits),
-            Token::Atom(digits) if is_named("RFC822.SIZE") => mail.size = number(digits),
+            Token::Atom(digits) if is_named("UID") => mail.uid = mail.uid.or(number(digits)),
+            Token::Atom(digits) if is_named("RFC822.SIZE") => mail.size_bytes = number(digits),
             Token::String(date) if is_named("INTERNALDATE") => {
                 mail.arrival = String::from_utf8(date.into_owned()).ok();
             }
             Token::String(content) if starts_with(name, "BODY[") => {
                 mail.section.get_or_insert(content);
             }
-            Token::Open if is_named("FLAGS") => mail.is_seen = tokens.finish_list(br"\Seen"),
             Token::Open => {
-                tokens.finish_list(b"");
+                let atoms = tokens.finish_list();
+                let is_seen = |flag: &&[u8]| flag.eq_ignore_ascii_case(br"\Seen");
+                mail.is_seen |= is_named("FLAGS") && atoms.iter().any(is_seen);
             }
-            Token::Close => break,
-            Token::Atom(_) | Token::String(_) => {}
+            Token::Atom(_) | Token::String(_) | Token::Close => {}
         }
+        next = tokens.next();
+    }
+    // The server may have misstated the content's length, so that the mail is cut off.
+    if next != Some(Token::Close) || !tokens.rest.trim_ascii().is_empty() {
+        mail.section = None;
     }
     Some(mail)
 }
 
 /// Returns the numbers in a `SEARCH` response, or `None` if it has anything else.
 pub(crate) fn search_results(response: &[u8]) -> Option<Vec<u32>> {
-    words(response).skip(2).map(number).collect()
+    let mut words = words(response).skip(1);
+    words.next().filter(|name| name.eq_ignore_ascii_case(b"SEARCH"))?;
+    words.map(number).collect()
 }
 
 /// Returns true if this is a `CAPABILITY` response that includes `name`.
@@ -128,21 +138,21 @@ impl<'a> Iterator for Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    /// Reads the rest of an open list, and of the lists in it. Returns true if it has this atom.
-    fn finish_list(&mut self, wanted: &[u8]) -> bool {
+    /// Reads the rest of an open list, and returns the atoms in it and in its lists.
+    fn finish_list(&mut self) -> Vec<&'a [u8]> {
         let mut depth = 1_usize;
-        let mut is_found = false;
+        let mut atoms = Vec::new();
         while depth > 0
             && let Some(token) = self.next()
         {
             match token {
                 Token::Open => depth += 1,
                 Token::Close => depth -= 1,
-                Token::Atom(atom) => is_found |= atom.eq_ignore_ascii_case(wanted),
+                Token::Atom(atom) => atoms.push(atom),
                 Token::String(_) => {}
             }
         }
-        is_found
+        atoms
     }
 
     fn atom(&mut self) -> Option<&'a [u8]> {
@@ -189,14 +199,14 @@ mod tests {
         let response = b"* 3 fetch (MODSEQ (9) X-GM-LABELS (\"a) \\\" (\" (\\Seen) {2}\r\n)()\
             BODY[HEADER.FIELDS (TO)]<0> {9}\r\n) UID 1\r\n FLAGS (a[ \\SEEN ) X NIL \
             INTERNALDATE \" 1-Jan-2026 00:00:00 +0000\" RFC822.SIZE 44 uid 7 )\r\n";
-        let expected = Fetched {
+        let expected = FetchItems {
             uid: Some(7),
             is_seen: true,
             arrival: Some(" 1-Jan-2026 00:00:00 +0000".to_owned()),
-            size: Some(44),
+            size_bytes: Some(44),
             section: Some(b") UID 1\r\n".into()),
         };
-        assert_eq!(fetched(response), Some(expected));
+        assert_eq!(parse_fetch(response), Some(expected));
     }
 
     #[test]
@@ -207,17 +217,19 @@ mod tests {
             ("{0}\r\n", Some("")),
             ("NIL", None),
             ("{99}\r\nshort", None),
+            ("{2}\r\nHi there", None),
+            ("{2}\r\nHi UID 8) and more", None),
             ("\"unfinished", None),
         ] {
             let response = format!("* 1 FETCH (UID 7 BODY[] {value})\r\n");
-            let mail = fetched(response.as_bytes()).unwrap();
+            let mail = parse_fetch(response.as_bytes()).unwrap();
             assert_eq!((mail.uid, mail.section.as_deref()), (Some(7), expected.map(str::as_bytes)));
         }
     }
 
     #[test]
     fn other_responses_are_not_mistaken_for_the_wanted_one() {
-        assert_eq!(fetched(b"* OK FETCH (UID 7)\r\n"), None);
+        assert_eq!(parse_fetch(b"* OK FETCH (UID 7)\r\n"), None);
         assert_eq!(number_in_code(b"* OK [UIDNEXT 7]\xde\r\n", "UIDNEXT"), Some(7));
         assert_eq!(number_in_code(b"* OK [UNSEEN 7] [UIDNEXT 8]\r\n", "UIDNEXT"), None);
         assert!(has_capability(b"* CAPABILITY IMAP4rev1 idle\r\n", "IDLE"));
@@ -226,5 +238,6 @@ mod tests {
         assert_eq!(search_results(b"* SEARCH 2 10 \r\n"), Some(vec![2, 10]));
         assert_eq!(search_results(b"* SEARCH\r\n"), Some(Vec::new()));
         assert_eq!(search_results(b"* SEARCH 2:10\r\n"), None);
+        assert_eq!(search_results(b"* SEARCH5\r\n"), None);
     }
 }
