@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bootstrap::{InitOptions, init};
 use config::Config;
-use platform::{BoxConn, Env, Listener, Network, memory};
+use platform::{BoxConn, CreateMode, DiskQueue, Env, Listener, Network, OpenFileOptions, memory};
 use server::{Node, run};
 use storage::files;
 use tokio::time::{sleep, timeout};
@@ -174,7 +174,11 @@ pub(super) async fn copy_dir(env: &Env, from: &str, to: &str) {
         let [from, to] = [from, to].map(|root| std::path::Path::new(root).join(&dir));
         env.disk.create_dir_all(&to).await.unwrap();
         for name in env.disk.list(&from).await.unwrap() {
-            let content = files::read(env, &from.join(&name)).await.unwrap().unwrap();
+            // A log segment may be longer than `files::read` allows.
+            let options = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
+            let file = env.disk.open(&from.join(&name), options).await.unwrap();
+            let length = usize::try_from(file.len().await.unwrap()).unwrap();
+            let content = file.read_at(0, length).await.unwrap();
             files::write(env, &to, &name, content).await.unwrap();
         }
         let inner = env.disk.list_dirs(&from).await.unwrap();
