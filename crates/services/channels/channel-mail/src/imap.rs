@@ -355,7 +355,8 @@ impl Session {
         Ok(self.fetch(&set, &format!("BODY.PEEK{section}"), pick).await?.unwrap_or_default())
     }
 
-    /// Returns what `pick` finds in the items of each mail, by UID. The inner error is a refusal.
+    /// Returns what `pick` finds in the items of each mail, by UID. The inner error is a refusal,
+    /// or a reply that cannot be read.
     async fn fetch<T>(
         &mut self,
         set: &str,
@@ -363,9 +364,17 @@ impl Session {
         pick: impl Fn(FetchItems<'_>) -> Option<T>,
     ) -> Result<Result<BTreeMap<u32, T>, ProviderError>, ProviderError> {
         let reply = self.attempt(&format!("UID FETCH {set} ({items})")).await?;
-        Ok(reply.map(|reply| {
-            let mails = reply.iter().filter_map(|response| parse_fetch(response));
-            mails.filter_map(|mail| Some((mail.uid?, pick(mail)?))).collect()
+        Ok(reply.and_then(|reply| {
+            let mut found = BTreeMap::new();
+            for mail in reply.iter().filter_map(|response| parse_fetch(response)) {
+                match mail.uid {
+                    Some(uid) => found.extend(pick(mail).map(|picked| (uid, picked))),
+                    // Ignoring it would skip a mail.
+                    None if mail.is_malformed => return Err(failure("sent a malformed response")),
+                    None => {}
+                }
+            }
+            Ok(found)
         }))
     }
 

@@ -19,8 +19,10 @@ pub(crate) struct FetchItems<'a> {
     pub arrival: Option<String>,
     /// `RFC822.SIZE`.
     pub size_bytes: Option<usize>,
-    /// The content of the first `BODY[...]` item that has any.
+    /// The content of the first `BODY[...]` item that is not `NIL`.
     pub section: Option<Cow<'a, [u8]>>,
+    /// True if the response could not be read to its end, so that items may be missing.
+    pub is_malformed: bool,
 }
 
 /// Reads what it can of a `FETCH` response. Returns `None` for other responses.
@@ -52,8 +54,9 @@ pub(crate) fn parse_fetch(response: &[u8]) -> Option<FetchItems<'_>> {
         }
         next = tokens.next();
     }
+    mail.is_malformed = next != Some(Token::Close) || !tokens.rest.trim_ascii().is_empty();
     // The server may have misstated the content's length, so that the mail is cut off.
-    if next != Some(Token::Close) || !tokens.rest.trim_ascii().is_empty() {
+    if mail.is_malformed {
         mail.section = None;
     }
     Some(mail)
@@ -131,7 +134,9 @@ impl<'a> Iterator for Tokens<'a> {
             b'(' => self.consume(1).map(|_| Token::Open),
             b')' => self.consume(1).map(|_| Token::Close),
             b'"' => self.quoted().map(|content| Token::String(content.into())),
-            b'{' => self.literal().map(|content| Token::String(content.into())),
+            b'{' if self.is_at_literal() => {
+                self.literal().map(|content| Token::String(content.into()))
+            }
             _ => self.atom().map(Token::Atom),
         }
     }
@@ -176,6 +181,12 @@ impl<'a> Tokens<'a> {
         Some(content)
     }
 
+    /// Tells a literal from a flag such as `{todo}`, which is forbidden but harmless.
+    fn is_at_literal(&self) -> bool {
+        let after_length = self.rest.iter().skip(1).skip_while(|byte| byte.is_ascii_digit());
+        after_length.take(3).eq(b"}\r\n")
+    }
+
     fn literal(&mut self) -> Option<&'a [u8]> {
         let announcement = self.consume(self.offset_of(b'\n')? + 1)?;
         self.consume(literal_length(announcement)?)
@@ -197,7 +208,7 @@ mod tests {
     #[test]
     fn fetch_items_are_read_in_any_order_among_unknown_ones() {
         let response = b"* 3 fetch (MODSEQ (9) X-GM-LABELS (\"a) \\\" (\" (\\Seen) {2}\r\n)()\
-            BODY[HEADER.FIELDS (TO)]<0> {9}\r\n) UID 1\r\n FLAGS (a[ \\SEEN ) X NIL \
+            BODY[HEADER.FIELDS (TO)]<0> {9}\r\n) UID 1\r\n FLAGS (a[ {1} \\SEEN ) X NIL \
             INTERNALDATE \" 1-Jan-2026 00:00:00 +0000\" RFC822.SIZE 44 uid 7 )\r\n";
         let expected = FetchItems {
             uid: Some(7),
@@ -205,6 +216,7 @@ mod tests {
             arrival: Some(" 1-Jan-2026 00:00:00 +0000".to_owned()),
             size_bytes: Some(44),
             section: Some(b") UID 1\r\n".into()),
+            is_malformed: false,
         };
         assert_eq!(parse_fetch(response), Some(expected));
     }

@@ -159,7 +159,7 @@ async fn reply_in_gbk_is_read() {
 
 #[tokio::test(start_paused = true)]
 async fn mail_is_read_despite_malformed_responses() {
-    let nested = "(".repeat(100_000);
+    let nested = "(".repeat(100_000) + &")".repeat(100_000);
     let nested = format!("* 2 FETCH (RFC822 {{1}}\r\na BODYSTRUCTURE {nested})\r\n");
     let date = r#""01-Jan-2026 00:00:00 +0000""#;
     for (after_code, date, unsolicited) in [
@@ -189,6 +189,24 @@ async fn mail_is_read_despite_malformed_responses() {
         let texts = tokio::join!(poll(&adapter, &mut cursor), server).0;
         assert_eq!(texts, ["INTERNALDATE NIL (((((((((((((((((( é"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn listing_fails_if_a_malformed_response_hides_a_uid() {
+    let env = platform::memory::env(1);
+    let mut listener = env.network.listen(([127, 0, 0, 1], 143).into()).await.unwrap();
+    let adapter = build(&env, &[]).await.unwrap();
+    let server = async {
+        let (mut connection, _) = listener.accept().await.unwrap();
+        let dialog = b"* OK\r\nA1 OK\r\nA2 OK\r\n* 2 EXISTS\r\n* OK [UIDVALIDITY 1]\r\n\
+            * OK [UIDNEXT 3]\r\nA3 OK\r\nA4 BAD\r\n\
+            * 1 FETCH (FLAGS (\"odd) UID 1)\r\n* 2 FETCH (FLAGS () UID 2)\r\nA5 OK\r\n\
+            * 2 FETCH (UID 2 BODY[]<0> {1}\r\na)\r\nA6 OK\r\n";
+        connection.write_all(dialog).await.unwrap();
+        connection
+    };
+    let error = tokio::join!(adapter.poll(""), server).0.unwrap_err();
+    assert!(error.summary().contains("malformed"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -198,6 +198,31 @@ async fn refused_poll_is_reported_until_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn polls_that_keep_failing_are_reported_although_probes_pass() {
+    for error in [
+        ProviderError::message(Cause::FileMissing, Retry::Backoff, "a mail is unreadable"),
+        ProviderError::account(Cause::ProviderFault, Retry::Backoff, "the listing is refused"),
+    ] {
+        let node = Fixture::start().await;
+        let summary = error.summary().to_owned();
+        node.world.provider(MAIL, |provider| provider.poll_error = Some(error));
+        let get = || node.call(v1::GetChannelRequest { account: MAIL.into() });
+        wait(3).await;
+        assert_eq!(get().await.unwrap().channel.unwrap().health(), ChannelHealth::Up);
+        wait(30).await;
+        let channel = get().await.unwrap().channel.unwrap();
+        assert_eq!(channel.health(), ChannelHealth::Degraded, "{summary}");
+        assert!(channel.inbound_error.contains(&summary), "{channel:?}");
+        assert!(node.context.problems.list()[0].contains(&summary));
+
+        node.world.provider(MAIL, |provider| provider.poll_error = None);
+        wait(60).await;
+        assert_eq!(get().await.unwrap().channel.unwrap().health(), ChannelHealth::Up);
+        assert!(node.context.problems.list().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn report_has_the_history_and_the_providers_words_but_nothing_private() {
     let node = Fixture::start().await;
     let private = ["hunter2", "ann@", "help@canary", "Canary Inc", "canary-key", "canary orchid"];

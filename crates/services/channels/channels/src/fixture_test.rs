@@ -97,6 +97,8 @@ pub(crate) struct Provider {
     pub(crate) check_count: usize,
     /// What every download returns.
     pub(crate) download: Bytes,
+    /// The error of every poll, which a probe does not see.
+    pub(crate) poll_error: Option<ProviderError>,
     /// The error of every download.
     pub(crate) download_error: Option<ProviderError>,
     /// How long a download takes.
@@ -347,6 +349,8 @@ impl Adapter for Site {
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
         self.reach().await?;
+        self.world
+            .provider(&self.account, |provider| provider.poll_error.clone().map_or(Ok(()), Err))?;
         let start: usize = cursor.parse().unwrap_or(0);
         let inbox = self.world.provider(&self.account, |provider| {
             provider.cursor_max = provider.cursor_max.max(start);

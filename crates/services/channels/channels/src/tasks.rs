@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use channel_adapter::{ProviderError, Retry};
+use channel_adapter::{Cause, ProviderError, Retry};
 use proto_api::v1::Refusal;
 use service_kit::{MINUTE_MS, RetryPolicy, Stored, Transaction};
 use tokio::sync::watch;
@@ -27,6 +27,9 @@ use crate::webhook_state::summarize;
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 /// The delays after failed polls, if each signs in.
 const SIGN_IN_RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
+/// The polls that must fail in a row, over about 15 s, before an account whose probes pass is
+/// reported as blocked.
+const FAILURES_UNTIL_BLOCKED: u32 = 5;
 
 /// Runs each account's loops, and restarts them when its settings change.
 pub(crate) async fn supervise(service: Arc<Service>) {
@@ -197,13 +200,20 @@ impl Service {
     ) -> Result<(), Refusal> {
         let name = &account.name;
         let mut failures: u32 = 0;
+        // The latest failures at the provider that the probes have not confirmed.
+        let mut unconfirmed: u32 = 0;
         // Another site is tried only if this one may be the cause.
         let mut attempt: u32 = 0;
         loop {
             let current = cursor.borrow().clone();
             let started = Instant::now();
             let polled = self.call_provider(name, Action::Poll(current.clone()), attempt).await;
-            let failure = polled.as_ref().err().filter(|error| concerns_only_polling(error));
+            let is_reachable = self.is_reachable(name);
+            let failure = polled.as_ref().err().filter(|error| error.cause != Cause::Internal);
+            let is_unconfirmed = failure.is_some() && is_reachable;
+            unconfirmed = if is_unconfirmed { unconfirmed.saturating_add(1) } else { 0 };
+            let is_blocked = unconfirmed >= FAILURES_UNTIL_BLOCKED;
+            let failure = failure.filter(|error| is_blocked || concerns_only_polling(error));
             *self.local(name).poll_problem.lock() = failure.map(to_problem);
             let error = match polled {
                 Ok(next) => {
@@ -233,7 +243,6 @@ impl Service {
                     "failed to poll a channel"
                 );
             }
-            let is_reachable = self.is_reachable(name);
             let interval = self.connect(name).await?.limits.probe_interval;
             let delay = poll_delay(&error, failures, is_reachable, interval);
             self.pause_polling(name, delay, is_reachable).await;
