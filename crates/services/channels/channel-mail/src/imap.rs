@@ -75,6 +75,19 @@ impl Wanted {
         }
     }
 
+    /// Returns the UIDs of the wanted mails in the reply to a `FETCH` of flags and dates.
+    fn select(self, reply: &[Vec<u8>]) -> Result<Vec<u32>, ProviderError> {
+        let mut uids = Vec::new();
+        for mail in reply.iter().filter_map(|response| parse_fetch(response)) {
+            // Ignoring this response would skip a mail.
+            if mail.is_malformed && mail.uid.is_none() {
+                return Err(failure("sent a malformed response"));
+            }
+            uids.extend(mail.uid.filter(|_| self.matches(&mail)));
+        }
+        Ok(uids)
+    }
+
     /// Applies the same criteria to a mail's flags and date. A mail without them is wanted.
     fn matches(self, mail: &FetchItems<'_>) -> bool {
         let is_unseen = !mail.is_seen;
@@ -282,9 +295,8 @@ impl Session {
             self.search(&format!("{}:*", self.initial_uid.max(1))).await?;
         }
         if found.is_none() || self.search != Support::Works {
-            let pick = |mail: FetchItems<'_>| wanted.matches(&mail).then_some(());
-            match self.fetch(&range, "UID FLAGS INTERNALDATE", pick).await? {
-                Ok(mails) => found = Some(mails.into_keys().collect()),
+            match self.fetch(&range, "UID FLAGS INTERNALDATE").await? {
+                Ok(reply) => found = Some(wanted.select(&reply)?),
                 Err(refusal) if found.is_none() => return Err(refusal),
                 Err(_) => {}
             }
@@ -328,8 +340,9 @@ impl Session {
 
     /// Returns a mail's size, or `None` if the server does not provide it.
     pub async fn size(&mut self, uid: u32) -> Result<Option<usize>, ProviderError> {
-        let sizes = self.fetch(&uid.to_string(), "RFC822.SIZE", |mail| mail.size_bytes).await?;
-        Ok(sizes.unwrap_or_default().remove(&uid))
+        let reply = self.fetch(&uid.to_string(), "RFC822.SIZE").await?.unwrap_or_default();
+        let mails = reply.iter().filter_map(|response| parse_fetch(response));
+        Ok(mails.filter(|mail| mail.uid == Some(uid)).find_map(|mail| mail.size_bytes))
     }
 
     /// Returns the first `bytes_max` bytes of each mail that the server provides, by UID. It marks
@@ -351,31 +364,13 @@ impl Session {
     ) -> Result<BTreeMap<u32, Bytes>, ProviderError> {
         self.reply_bytes_max = self.reply_bytes_max.max(REPLY_BYTES_MAX + uids.len() * bytes_max);
         let set = Vec::from_iter(uids.iter().map(u32::to_string)).join(",");
-        let pick = |mail: FetchItems<'_>| Some(Bytes::from(mail.section?.into_owned()));
-        Ok(self.fetch(&set, &format!("BODY.PEEK{section}"), pick).await?.unwrap_or_default())
+        let reply = self.fetch(&set, &format!("BODY.PEEK{section}")).await?.unwrap_or_default();
+        let mails = reply.iter().filter_map(|response| parse_fetch(response));
+        Ok(mails.filter_map(|mail| Some((mail.uid?, mail.section?.into_owned().into()))).collect())
     }
 
-    /// Returns what `pick` finds in the items of each mail, by UID. The inner error is a refusal,
-    /// or a reply that cannot be read.
-    async fn fetch<T>(
-        &mut self,
-        set: &str,
-        items: &str,
-        pick: impl Fn(FetchItems<'_>) -> Option<T>,
-    ) -> Result<Result<BTreeMap<u32, T>, ProviderError>, ProviderError> {
-        let reply = self.attempt(&format!("UID FETCH {set} ({items})")).await?;
-        Ok(reply.and_then(|reply| {
-            let mut found = BTreeMap::new();
-            for mail in reply.iter().filter_map(|response| parse_fetch(response)) {
-                match mail.uid {
-                    Some(uid) => found.extend(pick(mail).map(|picked| (uid, picked))),
-                    // Ignoring it would skip a mail.
-                    None if mail.is_malformed => return Err(failure("sent a malformed response")),
-                    None => {}
-                }
-            }
-            Ok(found)
-        }))
+    async fn fetch(&mut self, set: &str, items: &str) -> Result<Reply, ProviderError> {
+        self.attempt(&format!("UID FETCH {set} ({items})")).await
     }
 
     /// Marks the mail above `after` and up to `uid` as seen. A read-only or full mailbox is no error.

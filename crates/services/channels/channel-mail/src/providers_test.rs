@@ -177,7 +177,7 @@ async fn mail_is_read_despite_malformed_responses() {
             "* OK\r\nA1 OK\r\nA2 OK\r\n* 1 EXISTS\r\n* OK [UIDVALIDITY 1]{after_code}\r\n\
              * OK [UIDNEXT 2]\r\nA3 OK\r\nA4 BAD\r\n{unsolicited}\
              * 1 FETCH (UID 1 FLAGS () INTERNALDATE {date})\r\nA5 OK\r\n\
-             * 1 FETCH (UID 1 BODY[]<0> {{{}}}\r\n{mail})\r\nA6 OK\r\n",
+             * 2 FETCH (FLAGS (\"odd))\r\n* 1 FETCH (UID 1 BODY[]<0> {{{}}}\r\n{mail})\r\nA6 OK\r\n",
             mail.len()
         );
         let server = async {

@@ -27,8 +27,7 @@ use crate::webhook_state::summarize;
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 /// The delays after failed polls, if each signs in.
 const SIGN_IN_RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
-/// The polls that must fail in a row, over about 15 s, before an account whose probes pass is
-/// reported as blocked.
+/// The polls that must fail in a row before an account whose probes pass is reported as blocked.
 const FAILURES_UNTIL_BLOCKED: u32 = 5;
 
 /// Runs each account's loops, and restarts them when its settings change.
@@ -209,11 +208,14 @@ impl Service {
             let started = Instant::now();
             let polled = self.call_provider(name, Action::Poll(current.clone()), attempt).await;
             let is_reachable = self.is_reachable(name);
-            let failure = polled.as_ref().err().filter(|error| error.cause != Cause::Internal);
-            let is_unconfirmed = failure.is_some() && is_reachable;
-            unconfirmed = if is_unconfirmed { unconfirmed.saturating_add(1) } else { 0 };
+            unconfirmed = match &polled {
+                Err(error) if error.cause == Cause::Internal => unconfirmed,
+                Err(_) if is_reachable => unconfirmed.saturating_add(1),
+                _ => 0,
+            };
             let is_blocked = unconfirmed >= FAILURES_UNTIL_BLOCKED;
-            let failure = failure.filter(|error| is_blocked || concerns_only_polling(error));
+            let failure =
+                polled.as_ref().err().filter(|error| is_blocked || concerns_only_polling(error));
             *self.local(name).poll_problem.lock() = failure.map(to_problem);
             let error = match polled {
                 Ok(next) => {
