@@ -29,7 +29,9 @@ function fits(listed, value) {
   return Object.keys({ ...listed, ...value }).every((key) => fits(listed[key], value[key]));
 }
 
-const matches = (listed, call) => listed.method === call.method && fits(listed.request, call.request);
+const matches = (listed, call) =>
+  listed.method === call.method && [listed.request, listed.alternative].some((request) => fits(request, call.request));
+const withoutPresence = ({ request }) => ({ ...request, presence: undefined });
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[(numbers.length - 1) >> 1];
 const countOf = (calls, method) => calls.filter((call) => call.method === method).length;
 
@@ -100,6 +102,8 @@ async function typeReply(page, text) {
 /** Finds a mail, and answers it. */
 async function workOnMail(page, { step, allow }, { phone, mail }) {
   await phone(mail, "clara@example.com", "Clara Jensen").write("Where is it?", { subject: "Late parcel" });
+  // A pushed change or a late stream makes the page list the view again, without its presence.
+  allow(desk.open_view.flat().map((call) => ({ ...call, request: withoutPresence(call) })));
   await step([desk.open_view], () => openView(page, "Unassigned"));
   await step([desk.open_mail], () => openRow(page, "Late parcel"));
   // The page reads the ticket again if the change is pushed before the reply's response arrives.
@@ -114,9 +118,9 @@ async function workOnMail(page, { step, allow }, { phone, mail }) {
 async function workOnChats(page, { step, allow }, team) {
   // These calls create the profile, or follow the ticket's first changes and the visitor's details, early in a chat.
   const [accepted, confirmed, repeatedReads] = desk.accept_offer;
-  allow(repeatedReads);
   const accept = [desk.see_offer, accepted, confirmed, desk.open_chat];
   async function openChat(name) {
+    allow(repeatedReads);
     const conversation = await team.openConversation("Hello", name);
     await acceptOffer(page);
     return conversation;
@@ -143,7 +147,10 @@ test("a working agent's page makes the requests of the benchmark's desks", async
   const channels = await connectChannels(cluster, team);
   await signIn(page, cluster.urls.fra, team.agent, "/inbox/mine");
   const calls = await record(page, desk.polls);
-  await calls.step([openConsole, desk.session, desk.open], () => page.goto(`${cluster.urls.fra}/inbox/mine`));
+  // On a slow machine, SetPresence reports the focus, so the first ListView may omit it.
+  calls.allow(script.report_focus.flat());
+  const open = desk.open.flat().map((call) => ({ ...call, alternative: withoutPresence(call) }));
+  await calls.step([openConsole, desk.session, open], () => page.goto(`${cluster.urls.fra}/inbox/mine`));
   await workOnMail(page, calls, channels);
   await workOnChats(page, calls, team);
   await calls.step([desk.search], () => typeInPalette(page, "parcel"));
