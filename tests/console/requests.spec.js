@@ -29,6 +29,7 @@ function fits(listed, value) {
   return Object.keys({ ...listed, ...value }).every((key) => fits(listed[key], value[key]));
 }
 
+/** Returns true if a call has the listed request, or the `alternative` that a test has added. */
 const matches = (listed, call) =>
   listed.method === call.method && [listed.request, listed.alternative].some((request) => fits(request, call.request));
 const withoutPresence = ({ request }) => ({ ...request, presence: undefined });

@@ -167,7 +167,7 @@ async fn every_address_of_a_seed_name_is_tried() {
     kill(nodes).await;
 }
 
-/// Copies a directory whose files are all small.
+/// Copies a directory and its subdirectories.
 pub(super) async fn copy_dir(env: &Env, from: &str, to: &str) {
     let mut pending = vec![std::path::PathBuf::new()];
     while let Some(dir) = pending.pop() {

@@ -75,7 +75,8 @@ impl Wanted {
         }
     }
 
-    /// Returns the UIDs of the wanted mails in the reply to a `FETCH` of flags and dates.
+    /// Returns the UIDs of the wanted mails in the reply to a `FETCH` of flags and dates. Fails if
+    /// a malformed response has no readable UID.
     fn select(self, reply: &[Vec<u8>]) -> Result<Vec<u32>, ProviderError> {
         let mut uids = Vec::new();
         for mail in reply.iter().filter_map(|response| parse_fetch(response)) {

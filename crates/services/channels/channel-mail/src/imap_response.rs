@@ -1,7 +1,7 @@
 //! Reads the IMAP responses that the adapter needs (RFC 3501, sections 7 and 9).
 //!
-//! Each function takes one complete response, including its literals. The functions accept more
-//! than the grammar does, because a response that is skipped may be a mail that is never read.
+//! A response includes its literals. The functions accept more than the grammar does, because
+//! skipping a response could skip a mail.
 //!
 //! The imap-proto crate is not used, because it panics on some malformed responses, and overflows
 //! the stack on deeply nested lists.

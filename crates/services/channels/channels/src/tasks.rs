@@ -199,7 +199,8 @@ impl Service {
     ) -> Result<(), Refusal> {
         let name = &account.name;
         let mut failures: u32 = 0;
-        // The latest failures at the provider that the probes have not confirmed.
+        // The polls that have failed in a row while the probes passed. A failure inside the cluster
+        // says nothing about the provider, so it neither counts nor ends the run.
         let mut unconfirmed: u32 = 0;
         // Another site is tried only if this one may be the cause.
         let mut attempt: u32 = 0;
