@@ -486,6 +486,7 @@ fn service_context(
         node_name: storage.identity.node_name.clone(),
         data_dir: storage.dir.clone(),
         config,
+        sends: service_kit::SendsInFlight::default(),
         stop: stop.clone(),
     };
     (context, cluster)

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bootstrap::{InitOptions, NodeError, init};
+use channel_adapter::AdapterFactory;
 use config::{
     API_PORT, AttachmentsConfig, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig,
     WebhooksConfig,
@@ -200,6 +201,24 @@ pub async fn dev_with(
     options: DevOptions,
     archive: fn(&Config) -> ArchiveOptions,
 ) -> Result<DevCluster, NodeError> {
+    start_cluster(env, options, archive, None).await
+}
+
+/// Like `dev`, with one more channel adapter.
+pub async fn dev_with_adapter(
+    env: Env,
+    options: DevOptions,
+    adapter: Arc<dyn AdapterFactory>,
+) -> Result<DevCluster, NodeError> {
+    start_cluster(env, options, archive_options, Some(adapter)).await
+}
+
+async fn start_cluster(
+    env: Env,
+    options: DevOptions,
+    archive: fn(&Config) -> ArchiveOptions,
+    adapter: Option<Arc<dyn AdapterFactory>>,
+) -> Result<DevCluster, NodeError> {
     let links = WanLinks::with_round_trips(options.wan.then_some(options.round_trips));
     let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
     let envs: Vec<Env> =
@@ -218,7 +237,7 @@ pub async fn dev_with(
     }
     let start = |config: Config, env| {
         let archive = archive(&config);
-        start(config, env, &options, archive)
+        start(config, env, &options, archive, adapter.clone())
     };
     let first = start(configs[0].clone(), envs[0].clone()).await?;
     let seed = first.addresses().peer.to_string();
@@ -244,13 +263,14 @@ async fn start(
     env: Env,
     options: &DevOptions,
     archive: ArchiveOptions,
+    adapter: Option<Arc<dyn AdapterFactory>>,
 ) -> Result<Node, NodeError> {
     let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
     let mode = RunMode {
         dev_credentials: true,
         drills_reset_clients: options.drills_reset_clients,
-        adapter: None,
+        adapter,
     };
     let running = run_with_archive_options(layered, env, options.process.clone(), archive, mode);
     running.instrument(span).await

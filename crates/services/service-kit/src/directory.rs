@@ -217,6 +217,13 @@ pub struct ClusterNode {
     pub role: NodeRole,
 }
 
+impl ClusterNode {
+    /// Returns true if the node is drained or leaving, so that long work should begin elsewhere.
+    pub fn stops_soon(&self) -> bool {
+        self.is_drained || self.is_leaving
+    }
+}
+
 /// What the cluster depends on a node for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum NodeRole {

@@ -69,6 +69,7 @@ mod retry_test;
 mod runner;
 #[cfg(test)]
 mod runner_test;
+mod sends;
 mod serial_numbers;
 mod settings;
 #[cfg(test)]
@@ -166,6 +167,7 @@ pub use requests::visibility::{
 };
 pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
+pub use sends::{SendGuard, SendsInFlight};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
 pub use shared_read::SharedRead;
@@ -226,6 +228,8 @@ pub struct ServiceContext {
     pub data_dir: PathBuf,
     /// The node configuration, which changes when it is reloaded.
     pub config: watch::Receiver<Config>,
+    /// The calls to providers that the node finishes before it shuts down.
+    pub sends: SendsInFlight,
     /// Canceled when the node shuts down.
     pub stop: CancellationToken,
 }

@@ -308,6 +308,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         peers: Arc::new(LoopbackPeers::default()),
         problems: ports::Problems::default(),
         data_dir: "/data".into(),
+        sends: crate::SendsInFlight::default(),
         stop: tokio_util::sync::CancellationToken::new(),
         env,
         store,

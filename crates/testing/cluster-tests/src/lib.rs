@@ -82,6 +82,7 @@ mod rollback;
 mod routing_text;
 mod scripted_day_test;
 mod search_stories;
+mod sends_in_flight;
 mod sites;
 mod skip_entry;
 mod slow_link;

@@ -714,6 +714,7 @@ impl Fixture {
                 site: SITES[index].to_owned(),
                 peers: site.clone(),
                 links: Default::default(),
+                sends: Default::default(),
                 ..base.context.clone()
             });
             provide!(node, world, [files, tickets, customers, visitor_tokens]);

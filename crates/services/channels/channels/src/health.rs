@@ -190,7 +190,7 @@ impl Service {
                 SiteId::new(&node.site).is_ok_and(|site| config.residency.allows(&site));
             is_resident && (node.is_reachable || node.name == self.context.node_name)
         });
-        nodes.sort_by_key(|node| (node.site.clone(), node.is_drained));
+        nodes.sort_by_key(|node| (node.site.clone(), node.stops_soon()));
         nodes.dedup_by(|one, other| one.site == other.site);
         nodes
     }

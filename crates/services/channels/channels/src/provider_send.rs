@@ -12,9 +12,11 @@ use channel_adapter::{
     SendLimits, html,
 };
 use parking_lot::Mutex;
+use platform::trace;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::Address;
 use tokio::sync::OnceCell;
+use tokio_util::sync::CancellationToken;
 
 use crate::failed_calls::without_message;
 use crate::hold::{Evidence, REFUSED};
@@ -52,6 +54,10 @@ impl RecentSends {
     }
 }
 
+fn shutting_down() -> ProviderError {
+    internal("the sending node is shutting down")
+}
+
 fn asked_delay(error: &ProviderError) -> Duration {
     match error.retry {
         Retry::After(delay) => delay,
@@ -61,22 +67,42 @@ fn asked_delay(error: &ProviderError) -> Duration {
 
 impl Service {
     /// Sends a message, unless the provider has accepted an attempt whose result the caller has missed.
+    ///
+    /// Once the provider has been called, the send continues without the caller, whose cell may get
+    /// another leader. That leader's attempt then receives the result.
     pub(crate) async fn send_here(
         &self,
         account: &str,
-        connection: &Connection,
+        connection: Connection,
         outgoing: Outgoing,
     ) -> Result<Accepted, ProviderError> {
-        let result = self.local(account).recent_sends.result_of(&outgoing.key);
-        result.get_or_try_init(|| self.send_in_turn(account, connection, outgoing)).await.cloned()
+        let service = self.this.upgrade().ok_or_else(shutting_down)?;
+        let account = account.to_owned();
+        let unwanted = self.context.sends.closing();
+        let _while_caller_waits = unwanted.clone().drop_guard();
+        let sending = async move {
+            let context = &service.context;
+            let changed = service.reach_changes(&account, &context.site, &context.node_name, false);
+            let result = service.local(&account).recent_sends.result_of(&outgoing.key);
+            let send = || service.send_in_turn(&account, &connection, outgoing, &unwanted);
+            tokio::select! {
+                biased;
+                result = result.get_or_try_init(send) => result.cloned(),
+                error = changed => Err(error.into()),
+                () = context.stop.cancelled() => Err(shutting_down()),
+            }
+        };
+        let task = self.context.env.edge.spawn("provider send", trace::in_span(None, sending));
+        task.await.unwrap_or_else(|error| Err(internal(&error.to_string())))
     }
 
-    /// Sends a message when its turn has come.
+    /// Sends a message when its turn has come, unless it is `unwanted` before the provider is called.
     async fn send_in_turn(
         &self,
         account: &str,
         connection: &Connection,
         outgoing: Outgoing,
+        unwanted: &CancellationToken,
     ) -> Result<Accepted, ProviderError> {
         // The node that chose the account may have an older replica than this one.
         if outgoing.is_for_staff && !self.sends_staff_mail(account) {
@@ -89,12 +115,16 @@ impl Service {
         if self.latest_hold(account).is_some_and(|hold| hold.stops(outgoing.was_returned)) {
             limits = SendLimits { concurrent_max: 1, ..limits };
         }
-        let turn = local.pacer.take_turn(limits, outgoing.is_automatic).await.map_err(|delay| {
+        let turn = local.pacer.take_turn(limits, outgoing.is_automatic);
+        let turn = unwanted.run_until_cancelled(turn).await.ok_or_else(shutting_down)?;
+        let turn = turn.map_err(|delay| {
             ProviderError::message(Cause::Internal, Retry::After(delay), PACED_REASON)
         })?;
         // The messages ahead in the line may have been refused.
         let is_trial = self.check_hold(account, &outgoing)?;
-        let message = self.load_message(account, outgoing).await.map_err(from_refusal)?;
+        let message = unwanted.run_until_cancelled(self.load_message(account, outgoing)).await;
+        let message = message.ok_or_else(shutting_down)?.map_err(from_refusal)?;
+        let _in_flight = self.context.sends.begin().ok_or_else(shutting_down)?;
         let send = async { connection.adapter.send(&message).await.map_err(mask_error) };
         let send = self.observe(Call::Send(&message), account, connection, send);
         match local.monitor.watch_send(connection.signs_in(), send).await {

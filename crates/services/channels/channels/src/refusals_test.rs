@@ -375,6 +375,71 @@ async fn send_whose_response_is_lost_between_two_nodes_is_not_repeated() {
     assert!(left.unwrap().is_none());
 }
 
+#[tokio::test(start_paused = true)]
+async fn lost_response_after_an_earlier_failure_is_not_repeated_either() {
+    let node = Fixture::at_three_sites().await;
+    node.world.provider(MAIL, |provider| {
+        provider.send_time = 2 * SECOND;
+        provider.errors.push(outage("500"));
+    });
+    reply_to_many(&node, MAIL, 1, 1).await;
+    while attempts(&node) < 2 {
+        tokio::time::sleep(SECOND / 10).await;
+    }
+    *node.world.loses_response.lock() = true;
+    wait(20).await;
+    assert_eq!((senders(&node, MAIL), attempts(&node)), (vec!["iad 0/1".to_owned()], 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_is_being_removed_begins_no_sends() {
+    let node = Fixture::at_three_sites().await;
+    node.cluster.nodes.lock()[0].is_leaving = true;
+    reply_to_many(&node, MAIL, 1, 1).await;
+    wait(2).await;
+    assert_eq!(senders(&node, MAIL), ["iad 0/1"]);
+}
+
+/// Returns the site and the text of each message that the provider has accepted.
+fn senders(node: &Fixture, account: &str) -> Vec<String> {
+    node.world.provider(account, |provider| {
+        provider.sent.iter().map(|(site, message)| format!("{site} {}", message.text)).collect()
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_shuts_down_finishes_its_send_and_leaves_the_waiting_one_to_another() {
+    let node = Fixture::at_three_sites().await;
+    node.world.provider(MAIL, |provider| {
+        provider.send_time = 4 * SECOND;
+        provider.send_limits = Some(SendLimits { concurrent_max: 1, rate_max: None });
+    });
+    node.configure(MAIL, |_| {}).await;
+    reply_to_many(&node, MAIL, 2, 1).await;
+    wait(2).await;
+    node.context.sends.finish().await;
+    assert_eq!(senders(&node, MAIL), ["fra 0/1"]);
+    let left = node.context.store.get::<Queued>(1, &queued_id("thread/0", 1)).await;
+    assert!(left.unwrap().is_none());
+    wait(10).await;
+    assert_eq!(senders(&node, MAIL), ["fra 0/1", "iad 1/1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn send_that_hangs_at_a_site_that_goes_down_does_not_arrive_later() {
+    let node = Fixture::at_three_sites().await;
+    node.world.provider(MAIL, |provider| provider.send_time = 20 * SECOND);
+    reply_to_many(&node, MAIL, 1, 1).await;
+    wait(1).await;
+    assert_eq!(attempts(&node), 1);
+    node.world.provider(MAIL, |provider| {
+        provider.cut.insert("fra");
+        provider.send_time = Duration::ZERO;
+    });
+    wait(25).await;
+    assert_eq!(senders(&node, MAIL), ["iad 0/1"]);
+}
+
 async fn report(node: &Fixture, account: &str, provider_id: &str, status: DeliveryStatus) {
     let report = DeliveryReport { provider_id: provider_id.to_owned(), status };
     node.deliver(account, Event::Report(report)).await;

@@ -10,7 +10,7 @@ use channel_adapter::{Accepted, Cause, OutboundMessage, ProviderError, Retry};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
-use service_kit::{Address, PeerHandler, Span};
+use service_kit::{Address, ClusterNode, PeerHandler, Span};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::health::{Site, TICK};
@@ -44,6 +44,35 @@ pub(crate) enum Call<'a> {
     Download,
 }
 
+/// What the earlier attempts to send a message mean for the choice of a node.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Attempt<'a> {
+    /// The node whose answer to the last attempt is unknown, or an empty string.
+    pub(crate) unanswered_node: &'a str,
+    /// The attempts in a row that have not reached the provider.
+    pub(crate) outages: u32,
+}
+
+/// Why a call through a node has failed.
+pub(crate) enum CallError {
+    /// The node's answer is missing for this reason, so the call may have succeeded.
+    Unanswered(String),
+    Failed(ProviderError),
+}
+
+impl From<CallError> for ProviderError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Unanswered(reason) => internal(&reason),
+            CallError::Failed(error) => error,
+        }
+    }
+}
+
+fn malformed_response() -> CallError {
+    CallError::Unanswered("the relaying node's response is malformed".to_owned())
+}
+
 /// Converts a failure inside the cluster. It does not count against the provider.
 pub(crate) fn from_refusal(refused: Refusal) -> ProviderError {
     let cause = match refused.reason() {
@@ -68,74 +97,103 @@ pub(crate) fn concerns_only_polling(error: &ProviderError) -> bool {
 }
 
 impl Service {
-    /// Sends one message through the node that has the account's budget. `outages` is the number of
-    /// earlier attempts that have not reached the provider.
+    /// Sends one message through the node that [`Self::choose_sender`] returns.
     pub(crate) async fn send_to_provider(
         &self,
         account: &str,
         message: Outgoing,
-        outages: u32,
-    ) -> Result<Accepted, ProviderError> {
-        let encoded = self.call_provider(account, Action::Send(message), outages).await?;
+        attempt: Attempt<'_>,
+    ) -> Result<Accepted, CallError> {
+        let node = self.choose_sender(account, attempt).map_err(CallError::Failed)?;
+        let encoded = self.call_from(&node, account, Action::Send(message)).await?;
         let acceptance = Acceptance::decode(encoded.as_slice());
-        Ok(acceptance.map_err(|_| internal("the relaying node's response is malformed"))?.into())
+        Ok(acceptance.map_err(|_| malformed_response())?.into())
     }
 
-    /// Returns the site that runs an action, which is one of the healthiest. Every node chooses the
-    /// same one for sending, and otherwise prefers its own. Later attempts rotate among the sites
-    /// that are not down.
-    fn choose_site(&self, account: &str, is_sending: bool, attempt: u32) -> Option<Site> {
+    /// Returns the node that has the account's budget, unless another may have sent the message
+    /// already. Only that one can tell, so it is asked again even if it has been drained since.
+    pub(crate) fn choose_sender(
+        &self,
+        account: &str,
+        attempt: Attempt<'_>,
+    ) -> Result<ClusterNode, ProviderError> {
+        let can_answer = |node: &ClusterNode| {
+            node.is_reachable
+                && self.usable_sites(account).iter().any(|site| site.node.site == node.site)
+        };
+        let mut nodes = self.context.cluster.nodes().into_iter();
+        match nodes.find(|node| node.name == attempt.unanswered_node).filter(can_answer) {
+            Some(node) => Ok(node),
+            None => self.choose_node(account, true, attempt.outages),
+        }
+    }
+
+    /// Returns the sites that are not down, or all sites if there is no such site.
+    fn usable_sites(&self, account: &str) -> Vec<Site> {
         let mut sites = self.sites(account);
         let is_down = |site: &Site| site.state.health() == ChannelHealth::Down;
         if !sites.iter().all(is_down) {
             sites.retain(|site| !is_down(site));
         }
+        sites
+    }
+
+    /// Returns the node that runs an action, which is at one of the healthiest sites. Every node
+    /// chooses the same one for sending, and otherwise prefers itself. Later attempts rotate among the
+    /// sites that are not down.
+    fn choose_node(
+        &self,
+        account: &str,
+        is_sending: bool,
+        attempt: u32,
+    ) -> Result<ClusterNode, ProviderError> {
+        let mut sites = self.usable_sites(account);
         let preferred = match self.context.channel_account(account) {
             Ok(config) if is_sending => config.site.to_string(),
             _ => self.context.site.clone(),
         };
         sites.sort_by_key(|site| {
-            // A drained node is about to stop, and its sends in flight would then be repeated.
-            (site.state.health, site.node.is_drained, site.node.site != preferred)
+            // A node that stops cannot wait long for its sends in flight.
+            (site.state.health, site.node.stops_soon(), site.node.site != preferred)
         });
         let position = attempt as usize % sites.len().max(1);
-        sites.into_iter().nth(position)
+        let site = sites.into_iter().nth(position);
+        let mut node =
+            site.ok_or_else(|| internal("no site in the account's residency is reachable"))?.node;
+        if !is_sending && node.site == self.context.site {
+            node.name.clone_from(&self.context.node_name);
+        }
+        Ok(node)
     }
 
-    /// Runs an action at a site that reaches the provider. The call is canceled when its node, that
-    /// site or the account goes down. A poll is also canceled when one of them comes up.
+    /// Runs an action other than a send at a site that reaches the provider.
     pub(crate) async fn call_provider(
         &self,
         account: &str,
         action: Action,
         attempt: u32,
     ) -> Result<Vec<u8>, ProviderError> {
+        let node = self.choose_node(account, matches!(action, Action::Reported(_)), attempt)?;
+        Ok(self.call_from(&node, account, action).await?)
+    }
+
+    /// Runs an action on a node, until [`Self::reach_changes`].
+    async fn call_from(
+        &self,
+        node: &ClusterNode,
+        account: &str,
+        action: Action,
+    ) -> Result<Vec<u8>, CallError> {
         if self.context.store.is_outbound_paused() {
-            return Err(internal("channels are paused after a restore"));
+            return Err(CallError::Failed(internal("channels are paused after a restore")));
         }
-        let is_sending = matches!(action, Action::Send(_) | Action::Reported(_));
-        let site = self.choose_site(account, is_sending, attempt);
-        let site =
-            site.ok_or_else(|| internal("no site in the account's residency is reachable"))?;
-        let is_local = !is_sending && site.node.site == self.context.site;
-        let node = if is_local { &self.context.node_name } else { &site.node.name };
         let is_poll = matches!(action, Action::Poll(_));
         let limit = match action {
             Action::Poll(_) => POLL_TIMEOUT,
             Action::Send(_) => TURN_WAIT + self.send_timeout(account),
             _ => CALL_TIMEOUT,
         };
-        let before = self.reach(account, &site.node.site, node);
-        let changed = async {
-            loop {
-                sleep(2 * TICK).await;
-                let now = self.reach(account, &site.node.site, node);
-                // A recovery does not cancel a send, which could then be repeated.
-                if now != before && (is_poll || now < before) {
-                    return;
-                }
-            }
-        };
+        let changed = self.reach_changes(account, &node.site, &node.name, is_poll);
         let recipient = match &action {
             Action::Send(message) => Some(hash(&[&message.recipient])),
             _ => None,
@@ -144,17 +202,40 @@ impl Service {
         let started = Instant::now();
         let result = tokio::select! {
             biased;
-            result = self.relay(node, account, action, limit + STORE_TIMEOUT) => result,
-            () = changed => return Err(internal("the channel's health changed during the call")),
+            result = self.relay(&node.name, account, action, limit + STORE_TIMEOUT) => result,
+            error = changed => return Err(error),
         };
         match (&result, recipient) {
             (Ok(_), Some(recipient)) => local.monitor.report_sent(&recipient),
-            (Err(error), Some(recipient)) if error.is_outage() => {
-                local.monitor.report_unsent(&recipient, &site.node.site, started);
+            (Err(CallError::Failed(error)), Some(recipient)) if error.is_outage() => {
+                local.monitor.report_unsent(&recipient, &node.site, started);
             }
             _ => {}
         }
         result
+    }
+
+    /// Completes with the error that cancels a call when its node, that node's site or the account
+    /// goes down. A poll is also canceled when one of them comes up.
+    pub(crate) fn reach_changes(
+        &self,
+        account: &str,
+        site: &str,
+        node: &str,
+        is_poll: bool,
+    ) -> impl Future<Output = CallError> {
+        let before = self.reach(account, site, node);
+        async move {
+            loop {
+                sleep(2 * TICK).await;
+                let now = self.reach(account, site, node);
+                // A recovery does not cancel a send, which could then be repeated.
+                if now != before && (is_poll || now < before) {
+                    let reason = "the channel's health changed during the call";
+                    return CallError::Unanswered(reason.to_owned());
+                }
+            }
+        }
     }
 
     fn send_timeout(&self, account: &str) -> Duration {
@@ -180,18 +261,20 @@ impl Service {
         account: &str,
         action: Action,
         limit: Duration,
-    ) -> Result<Vec<u8>, ProviderError> {
+    ) -> Result<Vec<u8>, CallError> {
         if node == self.context.node_name {
-            let result = timeout(limit, self.execute(account, action)).await;
-            return result.unwrap_or_else(|_| Err(internal("the call timed out")));
+            return match timeout(limit, self.execute(account, action)).await {
+                Ok(result) => result.map_err(CallError::Failed),
+                Err(_) => Err(CallError::Unanswered("the call timed out".to_owned())),
+            };
         }
         let request = PeerRequest { account: account.to_owned(), action: Some(action) };
         let response = self.context.peers.call(node, METHOD, request.encode_to_vec().into(), limit);
-        let response = response.await.map_err(|refused| internal(&refused.message))?;
+        let response = response.await.map_err(|refused| CallError::Unanswered(refused.message))?;
         match PeerResponse::decode(response).ok().and_then(|response| response.outcome) {
             Some(Outcome::Done(value)) => Ok(value.into()),
-            Some(Outcome::Failed(failure)) => Err(failure.into()),
-            None => Err(internal("the relaying node's response is malformed")),
+            Some(Outcome::Failed(failure)) => Err(CallError::Failed(failure.into())),
+            None => Err(malformed_response()),
         }
     }
 
@@ -206,7 +289,7 @@ impl Service {
             let connection = connection.map_err(|refused| internal(&refused.message));
             match action {
                 Action::Send(message) => {
-                    let accepted = self.send_here(account, &connection?, message).await?;
+                    let accepted = self.send_here(account, connection?, message).await?;
                     return Ok(Acceptance::from(accepted).encode_to_vec());
                 }
                 Action::Poll(cursor) => {

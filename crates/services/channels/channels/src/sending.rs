@@ -3,22 +3,21 @@
 //! Invariants: a message is marked as started before a provider sees it, so it cannot be canceled
 //! afterward. One part is in flight at a time, and its progress commits before the next is sent.
 //! Every attempt of a part has the same idempotency key, until the provider returns the message.
+//! The sending node is recorded before it is asked, so that a new leader can ask it for the result.
 
-use channel_adapter::{
-    Accepted, Cause, DeliveryReport, DeliveryStatus, ProviderError, Retry, Scope,
-};
+use channel_adapter::{Accepted, DeliveryReport, DeliveryStatus, ProviderError, Retry, Scope};
 use mutants::mutant;
 use proto_api::v1::Refusal;
 use service_kit::{
-    DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, Stored, Transaction, locales,
-    truncate,
+    DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored, Transaction,
+    locales, truncate,
 };
 
 use crate::hold::held_reason;
 use crate::model::{hash, identity_id};
 use crate::problems::failure_reason;
 use crate::provider_send::PACED_REASON;
-use crate::relay::from_refusal;
+use crate::relay::{Attempt, CallError};
 use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
 use crate::rules::{self, Allowance, RETRY, SendRestriction, millis};
 use crate::service::Service;
@@ -91,13 +90,24 @@ pub(crate) struct Sending<'a> {
     pub(crate) last_writes: Option<Transaction>,
     /// True once `last_writes` has committed.
     pub(crate) has_ended_task: bool,
+    /// Keeps this node running until the result of its own send has committed.
+    own_send: Option<SendGuard>,
 }
 
 impl<'a> Sending<'a> {
     pub(crate) fn new(service: &'a Service, cell: u32, stored: Stored<Queued>) -> Self {
         let message = stored.value.clone();
         let writes = Transaction::default();
-        Self { service, cell, stored, message, writes, last_writes: None, has_ended_task: false }
+        Self {
+            service,
+            cell,
+            stored,
+            message,
+            writes,
+            last_writes: None,
+            has_ended_task: false,
+            own_send: None,
+        }
     }
 
     fn now_ms(&self) -> u64 {
@@ -275,6 +285,7 @@ impl<'a> Sending<'a> {
         if self.message.route_id != route_id {
             self.message.route_id = route_id;
             self.message.sent_ids.clear();
+            self.message.sending_node.clear();
             self.message.attempts = 0;
             self.message.outages = 0;
             self.message.retry_wall_ms = 0;
@@ -301,12 +312,9 @@ impl<'a> Sending<'a> {
             let needed = if position == 0 { count } else { 1 };
             let was_started = self.message.is_started;
             if let Err(restriction) = self.admit(&mut allowance, needed, guard) {
-                return Ok(self.handle_restriction(restriction, route, allowance).await);
+                return self.handle_restriction(restriction, route, allowance).await;
             }
-            // Even without a change, this keeps a former leader whose attempt was delayed by the
-            // provider from marking the message as not started.
-            self.save().await?;
-            match self.call(route, part, &index.to_string()).await {
+            match self.call(route, part, &index.to_string()).await? {
                 Ok(accepted) => self.record_sent(route, index, accepted, &mut allowance),
                 Err(error) => {
                     // The provider has answered that it did not take the message.
@@ -383,26 +391,48 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    /// Sends one part. `name` identifies it in its message.
+    fn next_attempt(&self) -> Attempt<'_> {
+        Attempt { unanswered_node: &self.message.sending_node, outages: self.message.outages }
+    }
+
+    /// Commits the progress so far, and then sends one part. `name` identifies it in its message.
     async fn call(
-        &self,
+        &mut self,
         route: &Route,
         mut part: Outgoing,
         name: &str,
-    ) -> Result<Accepted, ProviderError> {
+    ) -> Result<Result<Accepted, ProviderError>, Refusal> {
         let service = self.service;
-        let message = &self.message;
+        let sender = service.choose_sender(&route.account, self.next_attempt());
+        let sender = sender.map(|node| node.name).unwrap_or_default();
+        let is_last_chance = sender == self.message.sending_node && self.message.attempts > 0;
+        if sender == service.context.node_name && self.own_send.is_none() {
+            self.own_send = service.context.sends.begin();
+        }
+        self.message.sending_node = sender;
+        // Even without a change, this keeps a former leader whose attempt was delayed by the
+        // provider from marking the message as not started.
+        self.save().await?;
+        // The outcome must commit even under another leader, or that one would send the part again.
+        service.context.store.end_leader_reads().await?;
+        part.was_returned = self.message.returns > 0;
+        part.key = self.idempotency_key(name);
+        let answer = service.send_to_provider(&route.account, part, self.next_attempt()).await;
+        // If only its response was lost, the same node knows that the message is sent.
+        if is_last_chance || !matches!(answer, Err(CallError::Unanswered(_))) {
+            self.message.sending_node.clear();
+        }
+        let answer = answer.map_err(ProviderError::from);
+        OutboundLine { account: &route.account, queued: Some(&self.message) }.log_answer(&answer);
+        Ok(answer.inspect(|_| service.metrics.count_outbound(&route.account, "sent")))
+    }
+
+    fn idempotency_key(&self, part_name: &str) -> String {
         // The time tells apart the messages that get the same number before and after a restore.
         // A provider would take a returned message with its former key for a duplicate.
-        let Queued { sequence, queued_wall_ms, returns, .. } = message;
-        let place = format!("{sequence}/{name}/{queued_wall_ms}/{returns}");
-        part.was_returned = *returns > 0;
-        part.key = hash(&[&service.context.cluster_id, &message.thread, &place, &message.route_id]);
-        // The outcome must commit even under another leader, or that one would send the part again.
-        service.context.store.end_leader_reads().await.map_err(from_refusal)?;
-        let answer = service.send_to_provider(&route.account, part, message.outages).await;
-        OutboundLine { account: &route.account, queued: Some(message) }.log_answer(&answer);
-        answer.inspect(|_| service.metrics.count_outbound(&route.account, "sent"))
+        let Queued { thread, sequence, queued_wall_ms, returns, route_id, .. } = &self.message;
+        let place = format!("{sequence}/{part_name}/{queued_wall_ms}/{returns}");
+        hash(&[&self.service.context.cluster_id, thread, &place, route_id])
     }
 
     /// Returns the hashes of the recipients that a mail can miss and still count as sent.
@@ -466,12 +496,12 @@ impl<'a> Sending<'a> {
     /// as an attempt.
     fn handle_failure(&mut self, route: &Route, error: &ProviderError) -> Outcome {
         let mut reason = truncate(&error.to_string(), REASON_BYTES_MAX).to_owned();
-        // If only its response was lost, the same node knows that the message is sent.
-        let asks_again = error.cause == Cause::Internal && self.message.attempts == 0;
-        let is_unreached =
-            error.scope == Scope::Account && error.retry == Retry::Backoff && !asks_again;
-        self.message.outages =
-            if is_unreached { self.message.outages.saturating_add(1) } else { 0 };
+        // An attempt whose node is asked again has not ended yet.
+        if self.message.sending_node.is_empty() {
+            let is_unreached = error.scope == Scope::Account && error.retry == Retry::Backoff;
+            self.message.outages =
+                if is_unreached { self.message.outages.saturating_add(1) } else { 0 };
+        }
         let delay_ms = match error.retry {
             _ if error.is_final() => {
                 return Outcome::Ended(self.message.unsent(failure_reason(error)));
@@ -510,18 +540,18 @@ impl<'a> Sending<'a> {
         restriction: SendRestriction,
         route: &Route,
         mut allowance: Allowance,
-    ) -> Outcome {
+    ) -> Result<Outcome, Refusal> {
         let reason = restriction.reason();
         if restriction == SendRestriction::OptedOut || self.message.purpose().is_automatic() {
-            return Outcome::Ended(self.message.unsent(reason));
+            return Ok(Outcome::Ended(self.message.unsent(reason)));
         }
         let Some(template) = self.reopening_template(route, &allowance) else {
-            return self.wait_for(WaitReason::Customer, reason.to_owned());
+            return Ok(self.wait_for(WaitReason::Customer, reason.to_owned()));
         };
         if allowance.needs_reopening(self.message.queued_wall_ms, self.now_ms()) {
             let name = format!("reopening {}", allowance.usage.reopened_wall_ms);
             let outgoing = self.to_reopening(&template, route, &allowance).await;
-            let error = match self.call(route, outgoing, &name).await {
+            let error = match self.call(route, outgoing, &name).await? {
                 Ok(accepted) => {
                     let reopened_usage_id = identity_id(&route.identity());
                     let sent = self.to_sent(hash(&[&route.account, &accepted.provider_id]));
@@ -529,7 +559,7 @@ impl<'a> Sending<'a> {
                     String::new()
                 }
                 Err(error) if error.is_final() => truncate(&error.to_string(), 256).to_owned(),
-                Err(error) => return self.handle_failure(route, &error),
+                Err(error) => return Ok(self.handle_failure(route, &error)),
             };
             allowance.note_reopening(error, self.now_ms());
             self.writes.overwrite(&allowance.usage);
@@ -538,7 +568,7 @@ impl<'a> Sending<'a> {
             "" => format!("{reason}; a template has asked them to"),
             error => format!("{reason}; the template that asks them to was refused: {error}"),
         };
-        self.wait_for(WaitReason::Customer, reason)
+        Ok(self.wait_for(WaitReason::Customer, reason))
     }
 
     /// Returns the account's reopening template, in the language closest to the customer's.

@@ -88,7 +88,7 @@ pub(crate) fn media_uri(context: &ServiceContext, site: &str, audio_id: &str) ->
     let usable = nodes.filter(|node| node.is_reachable);
     // This node is certainly running, while the loss of another may not have been noticed yet.
     let node = usable.min_by_key(|node| {
-        (node.is_drained || node.is_leaving, node.site != site, node.name != context.node_name)
+        (node.stops_soon(), node.site != site, node.name != context.node_name)
     })?;
     Some(format!("sound:{}{PATH}/{audio_id}.wav", context.addresses().of_site_with(&node)))
 }

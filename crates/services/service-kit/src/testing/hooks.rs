@@ -133,6 +133,7 @@ pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceConte
         peers: Arc::new(OutgoingPeers(first.peers.clone())),
         node_name: "iad-n1".to_owned(),
         site: "iad".to_owned(),
+        sends: crate::SendsInFlight::default(),
         stop: tokio_util::sync::CancellationToken::new(),
         ..first.clone()
     }
