@@ -288,9 +288,13 @@ pub trait Files: Send + Sync {
 
     /// Like [`Self::put`], for a file that is deleted within a day unless a message uses it or a
     /// ticket keeps it. The uploader is the label of the staff user or the API key.
+    ///
+    /// If the file is for a ticket, it is stored in that ticket's cell where possible, even after the
+    /// account has moved. The reply then needs no commit in another cell.
     async fn put_draft(
         &self,
         owner: &Address,
+        _ticket_cell: Option<u32>,
         name: &str,
         bytes: Bytes,
         _uploader: &str,

@@ -467,13 +467,20 @@ impl Files for Attachments {
 
     async fn put_draft(
         &self,
-        owner: &Address,
+        address: &Address,
+        ticket_cell: Option<u32>,
         name: &str,
         bytes: Bytes,
         uploader: &str,
     ) -> Result<Attachment, Refusal> {
+        let mut owner = self.uploading_owner(address)?;
+        if let Some(cell) = ticket_cell
+            && self.may_use_former_cell(address, cell)?
+        {
+            owner.cells = vec![cell];
+        }
         let grant = Grant {
-            owner: Some(self.uploading_owner(owner)?),
+            owner: Some(owner),
             name: name.to_owned(),
             is_unclaimed: true,
             is_draft: true,

@@ -771,7 +771,7 @@ async fn id_of_a_file_in_a_hidden_ticket_serves_only_those_who_have_its_content(
         assert_eq!(sent.unwrap_err().reason(), ErrorReason::NotFound);
     }
 
-    node.put_draft(&ann, "", "diagnosis".into(), "user:ben").await.unwrap();
+    node.put_draft(&ann, None, "", "diagnosis".into(), "user:ben").await.unwrap();
     assert!(may_use("ben").await);
     assert!(!may_use("eve").await);
 

@@ -10,7 +10,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
@@ -77,20 +77,22 @@ impl Service {
         ids: &[String],
         caller: &Principal,
     ) -> Result<Vec<TicketAttachment>, Refusal> {
-        let mut kept = Vec::new();
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut seen = BTreeSet::new();
         for id in ids {
             let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             require(is_id && seen.insert(id), "attachment_ids", "must be distinct IDs of files")?;
-            let files = self.context.links.kept_files.get()?;
-            let owner = owner(ticket)?;
-            if caller.role() != Role::Customer && !sees_everything(caller) {
-                files.check_access(caller, &owner, id).await?;
-            }
-            let file = files.keep(&owner, id, &ticket.ticket_id).await?;
-            kept.push(TicketAttachment::from_file(file));
         }
-        Ok(kept)
+        let files = self.context.links.kept_files.get()?;
+        let owner = owner(ticket)?;
+        if caller.role() != Role::Customer && !sees_everything(caller) {
+            try_join_all(ids.iter().map(|id| files.check_access(caller, &owner, id))).await?;
+        }
+        let keeps = ids.iter().map(|id| files.keep(&owner, id, &ticket.ticket_id));
+        let kept = join_all(keeps).await.into_iter();
+        kept.map(|file| file.map(TicketAttachment::from_file)).collect()
     }
 
     /// Keeps those of an entry's files that still exist for as long as a ticket.
@@ -221,12 +223,15 @@ async fn store(
     let late = |_| refusal(ErrorReason::RequestTimeout, "the file did not arrive in time");
     let bytes = bytes.map_err(late)?.ok().filter(|bytes| bytes.len() == size);
     let bytes = bytes.ok_or_else(|| field_invalid("size_bytes", "differs from the body's size"))?;
-    let owner = match grant.owner {
-        Some(Owner { account, customer }) => Address { account, customer },
-        None => owner(service.read(&grant.ticket_id).await?.1.value.ticket())?,
+    let (cell, owner) = match grant.owner {
+        Some(Owner { account, customer }) => (None, Address { account, customer }),
+        None => {
+            let (cell, found) = service.read(&grant.ticket_id).await?;
+            (Some(cell), owner(found.value.ticket())?)
+        }
     };
     let files = service.context.links.files.get()?;
-    files.put_draft(&owner, &grant.name, bytes, &grant.uploader).await
+    files.put_draft(&owner, cell, &grant.name, bytes, &grant.uploader).await
 }
 
 async fn upload(

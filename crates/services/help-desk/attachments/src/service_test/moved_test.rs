@@ -1,4 +1,4 @@
-//! Tests of where a small body is stored after its account has moved from cell 1 to cell 2.
+//! Tests of where the files of a reply are stored after their account has moved from cell 1 to cell 2.
 
 use super::*;
 
@@ -32,4 +32,19 @@ async fn former_cell_stores_no_new_body_of_a_restricted_account() {
     let (cell, file) = reply_after_move(&cluster).await;
     assert_eq!(cell, 2);
     assert!(!file.is_inline);
+}
+
+#[tokio::test(start_paused = true)]
+async fn draft_stays_with_its_ticket_unless_the_account_is_restricted() {
+    for (residency, expected_cell) in [(&[][..], 1), (&SITES[..], 2)] {
+        let cluster = Cluster::start();
+        cluster.restrict(residency);
+        cluster.cluster.place_accounts(ACCOUNT, &[2, 1]);
+        let node = &cluster.nodes[0];
+        let ann = owner("ann");
+        let draft = node.put_draft(&ann, Some(1), "", "text".into(), "user:ben").await.unwrap();
+        node.keep(&ann, &draft.id, "open").await.unwrap();
+        let (cell, _) = node.find(&node.owner(&ann).unwrap(), &draft.id).await.unwrap();
+        assert_eq!(cell, expected_cell);
+    }
 }

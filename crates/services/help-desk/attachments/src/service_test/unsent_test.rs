@@ -57,8 +57,8 @@ async fn file_of_a_draft_outlasts_a_night_and_expires_within_a_day_unless_a_tick
     let cluster = Cluster::start();
     let fra = &cluster.nodes[0];
     let ann = owner("ann");
-    let sent = fra.put_draft(&ann, "", "sent".into(), "user:ben").await.unwrap().id;
-    let unsent = fra.put_draft(&ann, "", "unsent".into(), "user:ben").await.unwrap().id;
+    let sent = fra.put_draft(&ann, None, "", "sent".into(), "user:ben").await.unwrap().id;
+    let unsent = fra.put_draft(&ann, None, "", "unsent".into(), "user:ben").await.unwrap().id;
     cluster.clock.advance_ms(UNSENT_MS - service_kit::HOUR_MS);
     sleep(Duration::from_secs(5)).await;
     fra.get(&ann, &unsent).await.unwrap();
