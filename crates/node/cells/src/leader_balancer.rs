@@ -14,7 +14,9 @@ use ports::{Group as _, TransferLeadershipError};
 use raft::{GroupHandle, RunningGroup};
 use tokio_util::sync::CancellationToken;
 use topology::ControlState;
-use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
+use topology::leadership::{
+    FailbackDamper, LeaderTransferAdvice, next_leader, recommended_transfer,
+};
 use types::ids::{NodeId, SiteId};
 
 use crate::CellHost;
@@ -85,19 +87,11 @@ impl LeaderBalancer {
         damper: &mut FailbackDamper,
         now_ms: u64,
     ) {
-        if !group.leadership().borrow().is_self || (self.is_moving_clients)() {
-            return;
-        }
+        let may_transfer = group.leadership().borrow().is_self && !(self.is_moving_clients)();
         let state = self.control.latest();
-        let pick_target =
-            |near: &[NodeId]| recommended_transfer(&state, self.node, home.as_ref(), near);
-        let voters = group.status().voters.into_iter().map(NodeId);
-        let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
-        // Query the voters only if one of them should take over.
-        let target = match pick_target(&others) {
-            Some(_) => pick_target(&eligible_voters(&self.forwarder, name, group).await),
-            None => None,
-        };
+        // The damper must also see the rounds without a target, which restart its delay.
+        let target =
+            if may_transfer { self.recommend(&state, name, home, group).await } else { None };
         let Some(to) = damper.due(id, target, now_ms) else {
             return;
         };
@@ -111,6 +105,22 @@ impl LeaderBalancer {
                 tracing::warn!(group = name, to = state.node_name(to), %error, "failed to transfer leadership to the preferred leader; will retry")
             }
         }
+    }
+
+    async fn recommend(
+        &self,
+        state: &ControlState,
+        name: &str,
+        home: Option<SiteId>,
+        group: &RunningGroup,
+    ) -> Option<LeaderTransferAdvice> {
+        let pick_target =
+            |near: &[NodeId]| recommended_transfer(state, self.node, home.as_ref(), near);
+        let voters = group.status().voters.into_iter().map(NodeId);
+        let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
+        // Query the voters only if one of them should take over.
+        pick_target(&others)?;
+        pick_target(&eligible_voters(&self.forwarder, name, group).await)
     }
 }
 

@@ -7,10 +7,12 @@ use platform::memory;
 use proto_api::v1::{
     DrainRequest, DrainTarget, GetStatusResponse, ResumeRequest, SiteState, drain_target,
 };
+use tokio::time::sleep;
 use tonic_types::StatusExt as _;
-use topology::leadership::FAILBACK_DELAY_MS;
+use topology::leadership::{FAILBACK_DELAY_MS, FAILBACK_INTERVAL_MS};
+use types::ids::CellId;
 
-use crate::conversations::{client_of, open_conversation, read_until};
+use crate::conversations::{client_of, formed, open_conversation, read_until};
 use crate::dev_cluster::{cell_with_home, status_until};
 use crate::multi_cell::{open_about_flights, start_with_cell_per_site};
 use crate::sites::site_state;
@@ -83,6 +85,24 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
         |status: &GetStatusResponse| led_groups(status, "fra-n1") == [cell_with_home(near, "fra")];
     let status = status_until(&env, near, home).await;
     assert_eq!(site_state(&status, "fra"), SiteState::Up);
+    dev.shutdown().await;
+}
+
+/// Otherwise a node that shuts down would get its leadership back before it has stopped.
+#[tokio::test(start_paused = true)]
+async fn second_failback_waits_as_long_as_the_first() {
+    let env = memory::env(3815);
+    let dev = formed(&env, false).await;
+    let (home, successor) = (&dev.nodes()[0], &dev.nodes()[1]);
+    let replica = home.cells().serving_replica(CellId(1)).unwrap();
+    for round in 1..=2 {
+        replica.group.transfer_leadership_to(successor.identity().node_id).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        assert!(successor.leads_a_cell(), "round {round}");
+        fast_forward(&env, Duration::from_millis(FAILBACK_DELAY_MS)).await;
+        assert!(home.leads_a_cell(), "round {round}");
+        fast_forward(&env, Duration::from_millis(FAILBACK_INTERVAL_MS)).await;
+    }
     dev.shutdown().await;
 }
 
