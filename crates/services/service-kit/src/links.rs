@@ -289,8 +289,8 @@ pub trait Files: Send + Sync {
     /// Like [`Self::put`], for a file that is deleted within a day unless a message uses it or a
     /// ticket keeps it. The uploader is the label of the staff user or the API key.
     ///
-    /// If the file is for a ticket, it is stored in that ticket's cell where possible, even after the
-    /// account has moved. The reply then needs no commit in another cell.
+    /// A new file for a ticket is stored in that ticket's cell even after the account has moved,
+    /// unless its residency is restricted. That spares the reply a commit in another cell.
     async fn put_draft(
         &self,
         owner: &Address,

@@ -9,8 +9,8 @@ use requests::errors::{exhausted, field_invalid, is_permanent, not_found, refusa
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
-    PersonalData, Redaction, Scan, SmallFile, Stored, Transaction, contended, not_allowed,
-    retry_on_conflict,
+    PersonalData, Redaction, Scan, SmallFile, Snapshot, Stored, Transaction, contended,
+    not_allowed, retry_on_conflict,
 };
 use types::routing_config::Residency;
 
@@ -89,6 +89,16 @@ impl Attachments {
         let residency = self.residency(&address.account)?;
         let is_unrestricted = residency.is_some_and(|residency| residency.is_anywhere());
         Ok(is_unrestricted && self.owner(address)?.cells.contains(&cell))
+    }
+
+    /// Returns true if this node's replica of an owner's first cell has a record of these bytes.
+    async fn has_local_record(&self, owner: &Owner, bytes: &Bytes) -> Result<bool, Refusal> {
+        let Some(&cell) = owner.cells.first() else {
+            return Ok(false);
+        };
+        let id = model::file_id(&owner.hash, &model::content_hash(&self.context.env, bytes).await);
+        let read = move |records: &Snapshot| Ok(records.get::<File>(&id)?.is_some());
+        self.context.store.read_local(cell, read).await
     }
 
     /// Returns the grant for a file that has arrived through a channel.
@@ -475,7 +485,10 @@ impl Files for Attachments {
     ) -> Result<Attachment, Refusal> {
         let mut owner = self.uploading_owner(address)?;
         if let Some(cell) = ticket_cell
+            && !owner.cells.contains(&cell)
             && self.may_use_former_cell(address, cell)?
+            // Lookups would find that record first, and only an upload into its cell repairs it.
+            && !self.has_local_record(&owner, &bytes).await?
         {
             owner.cells = vec![cell];
         }

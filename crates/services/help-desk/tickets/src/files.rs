@@ -91,8 +91,9 @@ impl Service {
             try_join_all(ids.iter().map(|id| files.check_access(caller, &owner, id))).await?;
         }
         let keeps = ids.iter().map(|id| files.keep(&owner, id, &ticket.ticket_id));
-        let kept = join_all(keeps).await.into_iter();
-        kept.map(|file| file.map(TicketAttachment::from_file)).collect()
+        // A failure cancels none of the other commits.
+        let results = join_all(keeps).await;
+        results.into_iter().map(|kept| kept.map(TicketAttachment::from_file)).collect()
     }
 
     /// Keeps those of an entry's files that still exist for as long as a ticket.

@@ -48,3 +48,15 @@ async fn draft_stays_with_its_ticket_unless_the_account_is_restricted() {
         assert_eq!(cell, expected_cell);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn draft_gets_no_second_record_if_the_current_cell_has_its_content() {
+    let cluster = Cluster::start();
+    cluster.cluster.place_accounts(ACCOUNT, &[2, 1]);
+    let node = &cluster.nodes[0];
+    let ann = owner("ann");
+    let stored = node.put(&ann, "", "text".into()).await.unwrap();
+    node.put_draft(&ann, Some(1), "", "text".into(), "user:ben").await.unwrap();
+    let id = model::file_id(&model::owner_hash(&ann), &stored.id);
+    assert!(node.context.store.get::<File>(1, &id).await.unwrap().is_none());
+}
