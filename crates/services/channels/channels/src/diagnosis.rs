@@ -17,7 +17,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::model::{hash, identity};
 use crate::problems::to_problem;
-use crate::relay::Attempt;
 use crate::rules::millis;
 use crate::service::{Service, no_adapter};
 use crate::settings::describe;
@@ -149,7 +148,7 @@ impl Service {
             ..Outgoing::default()
         };
         let started = Instant::now();
-        let sending = async { Ok(self.send_to_provider(name, message, Attempt::default()).await?) };
+        let sending = self.send_to_provider(name, message);
         let sent = timeout(PROVIDER_TIMEOUT, sending).await.unwrap_or_else(|_| Err(no_response()));
         let check = check_of(CheckSubject::TestMessage, Some(sent.map(drop)));
         Some(ChannelCheck { latency_ms: millis(started.elapsed()), ..check })

@@ -12,7 +12,7 @@ use service_kit::{
 
 use crate::masking::{mask_mail, mask_text};
 use crate::model::{hash, identity, identity_id, identity_key};
-use crate::relay::{Attempt, internal};
+use crate::relay::internal;
 use crate::rules::{self, SendRestriction, millis};
 use crate::service::{Service, no_adapter};
 use crate::settings::is_listed;
@@ -161,8 +161,7 @@ impl Channels for Service {
             allowance.check(purpose, 1, sent.wall_ms).map_err(from_restriction)?;
             let is_daily =
                 allowance.spend_daily(purpose, sent.wall_ms).map_err(from_restriction)?;
-            let answer = self.send_to_provider(&to.account, part, Attempt::default()).await;
-            let answer = answer.map_err(ProviderError::from);
+            let answer = self.send_to_provider(&to.account, part).await;
             OutboundLine { account: &to.account, queued: None }.log_answer(&answer);
             answer.map_err(|error| from_provider(&error))?;
             self.metrics.count_outbound(&to.account, "sent");

@@ -29,6 +29,8 @@ use crate::stored::{Outgoing, OutgoingMail, ReportedRefusal};
 
 /// Why a message waits for its turn. The console translates this text.
 pub(crate) const PACED_REASON: &str = "the provider limits how fast the account can send";
+/// Why a node has refused a message without calling the provider.
+pub(crate) const SHUTTING_DOWN: &str = "the sending node is shutting down";
 /// A rate limit with a pause of this length becomes a hold, which admins see and every node knows.
 const PAUSE_HELD_MIN: Duration = Duration::from_secs(300);
 /// The sends that a node remembers for one account, which is several seconds at the highest rate.
@@ -55,7 +57,7 @@ impl RecentSends {
 }
 
 fn shutting_down() -> ProviderError {
-    internal("the sending node is shutting down")
+    internal(SHUTTING_DOWN)
 }
 
 fn asked_delay(error: &ProviderError) -> Duration {
@@ -89,7 +91,7 @@ impl Service {
                 biased;
                 result = result.get_or_try_init(send) => result.cloned(),
                 error = changed => Err(error.into()),
-                () = context.stop.cancelled() => Err(shutting_down()),
+                () = context.stop.cancelled() => Err(internal("the sending node has stopped")),
             }
         };
         let task = self.context.env.edge.spawn("provider send", trace::in_span(None, sending));

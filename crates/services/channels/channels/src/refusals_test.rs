@@ -426,6 +426,19 @@ async fn node_that_shuts_down_finishes_its_send_and_leaves_the_waiting_one_to_an
 }
 
 #[tokio::test(start_paused = true)]
+async fn test_message_passes_a_node_that_shuts_down() {
+    let node = Fixture::at_three_sites().await;
+    node.context.sends.finish().await;
+    let test = v1::TestChannelRequest {
+        request_id: node.id(),
+        account: MAIL.to_owned(),
+        address: ANN.to_owned(),
+    };
+    node.call(test).await.unwrap();
+    assert_eq!(senders(&node, MAIL), ["iad This is a test message."]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn send_that_hangs_at_a_site_that_goes_down_does_not_arrive_later() {
     let node = Fixture::at_three_sites().await;
     node.world.provider(MAIL, |provider| provider.send_time = 20 * SECOND);

@@ -16,10 +16,11 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::health::{Site, TICK};
 use crate::model::hash;
 use crate::pacing::TURN_WAIT;
+use crate::provider_send::SHUTTING_DOWN;
 use crate::service::{Connection, Service};
 use crate::stored::peer_request::Action;
 use crate::stored::peer_response::Outcome;
-use crate::stored::{Acceptance, Download, Outgoing, PeerRequest, PeerResponse};
+use crate::stored::{Acceptance, Download, Outgoing, PeerRequest, PeerResponse, Queued};
 use crate::trail::failure_name;
 use crate::v1::ChannelHealth;
 
@@ -42,15 +43,6 @@ pub(crate) enum Call<'a> {
     Send(&'a OutboundMessage),
     Poll,
     Download,
-}
-
-/// What the earlier attempts to send a message mean for the choice of a node.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Attempt<'a> {
-    /// The node whose answer to the last attempt is unknown, or an empty string.
-    pub(crate) unanswered_node: &'a str,
-    /// The attempts in a row that have not reached the provider.
-    pub(crate) outages: u32,
 }
 
 /// Why a call through a node has failed.
@@ -97,34 +89,49 @@ pub(crate) fn concerns_only_polling(error: &ProviderError) -> bool {
 }
 
 impl Service {
-    /// Sends one message through the node that [`Self::choose_sender`] returns.
+    /// Sends a message for a caller who waits, through the node that has the account's budget. If
+    /// that node is shutting down, the next one sends it.
     pub(crate) async fn send_to_provider(
         &self,
         account: &str,
         message: Outgoing,
-        attempt: Attempt<'_>,
+    ) -> Result<Accepted, ProviderError> {
+        let node = self.choose_node(account, true, 0)?;
+        match self.send_from(&node, account, message.clone()).await {
+            Err(CallError::Failed(error)) if error.summary() == SHUTTING_DOWN => {
+                let next = self.choose_node(account, true, 1)?;
+                Ok(self.send_from(&next, account, message).await?)
+            }
+            answer => Ok(answer?),
+        }
+    }
+
+    pub(crate) async fn send_from(
+        &self,
+        node: &ClusterNode,
+        account: &str,
+        message: Outgoing,
     ) -> Result<Accepted, CallError> {
-        let node = self.choose_sender(account, attempt).map_err(CallError::Failed)?;
-        let encoded = self.call_from(&node, account, Action::Send(message)).await?;
+        let encoded = self.call_from(node, account, Action::Send(message)).await?;
         let acceptance = Acceptance::decode(encoded.as_slice());
         Ok(acceptance.map_err(|_| malformed_response())?.into())
     }
 
-    /// Returns the node that has the account's budget, unless another may have sent the message
-    /// already. Only that one can tell, so it is asked again even if it has been drained since.
+    /// Returns the node for the next attempt to send a message. A node whose answer is missing comes
+    /// first, even if it is drained, because no other knows whether the message is sent.
     pub(crate) fn choose_sender(
         &self,
         account: &str,
-        attempt: Attempt<'_>,
+        message: &Queued,
     ) -> Result<ClusterNode, ProviderError> {
         let can_answer = |node: &ClusterNode| {
             node.is_reachable
                 && self.usable_sites(account).iter().any(|site| site.node.site == node.site)
         };
         let mut nodes = self.context.cluster.nodes().into_iter();
-        match nodes.find(|node| node.name == attempt.unanswered_node).filter(can_answer) {
+        match nodes.find(|node| node.name == message.sending_node).filter(can_answer) {
             Some(node) => Ok(node),
-            None => self.choose_node(account, true, attempt.outages),
+            None => self.choose_node(account, true, message.outages),
         }
     }
 
@@ -153,7 +160,7 @@ impl Service {
             _ => self.context.site.clone(),
         };
         sites.sort_by_key(|site| {
-            // A node that stops cannot wait long for its sends in flight.
+            // A node that stops cannot wait long for its sends in flight, so it comes last.
             (site.state.health, site.node.stops_soon(), site.node.site != preferred)
         });
         let position = attempt as usize % sites.len().max(1);
@@ -177,7 +184,7 @@ impl Service {
         Ok(self.call_from(&node, account, action).await?)
     }
 
-    /// Runs an action on a node, until [`Self::reach_changes`].
+    /// Runs an action on a node, until [`Self::reach_changes`] completes.
     async fn call_from(
         &self,
         node: &ClusterNode,

@@ -9,15 +9,15 @@ use channel_adapter::{Accepted, DeliveryReport, DeliveryStatus, ProviderError, R
 use mutants::mutant;
 use proto_api::v1::Refusal;
 use service_kit::{
-    DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored, Transaction,
-    locales, truncate,
+    ClusterNode, DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored,
+    Transaction, locales, truncate,
 };
 
 use crate::hold::held_reason;
 use crate::model::{hash, identity_id};
 use crate::problems::failure_reason;
 use crate::provider_send::PACED_REASON;
-use crate::relay::{Attempt, CallError};
+use crate::relay::CallError;
 use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
 use crate::rules::{self, Allowance, RETRY, SendRestriction, millis};
 use crate::service::Service;
@@ -391,11 +391,33 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    fn next_attempt(&self) -> Attempt<'_> {
-        Attempt { unanswered_node: &self.message.sending_node, outages: self.message.outages }
+    /// Commits the progress so far, with the node that will send the next part. Returns that node,
+    /// or the inner error if no site can send.
+    async fn record_sender(
+        &mut self,
+        account: &str,
+    ) -> Result<Result<ClusterNode, ProviderError>, Refusal> {
+        let service = self.service;
+        let mut sender = service.choose_sender(account, &self.message);
+        while let Ok(node) = sender {
+            if node.name == service.context.node_name && self.own_send.is_none() {
+                self.own_send = service.context.sends.begin();
+            }
+            self.message.sending_node.clone_from(&node.name);
+            // Even without a change, this keeps a former leader whose attempt was delayed by the
+            // provider from marking the message as not started.
+            self.save().await?;
+            // The node or its site may have failed during the commit.
+            sender = service.choose_sender(account, &self.message);
+            if sender.as_ref().is_ok_and(|latest| latest.name == node.name) {
+                break;
+            }
+        }
+        Ok(sender)
     }
 
-    /// Commits the progress so far, and then sends one part. `name` identifies it in its message.
+    /// Sends one part. `name` identifies it in its message. The outer error is the store's, and the
+    /// inner one is the attempt's.
     async fn call(
         &mut self,
         route: &Route,
@@ -403,23 +425,19 @@ impl<'a> Sending<'a> {
         name: &str,
     ) -> Result<Result<Accepted, ProviderError>, Refusal> {
         let service = self.service;
-        let sender = service.choose_sender(&route.account, self.next_attempt());
-        let sender = sender.map(|node| node.name).unwrap_or_default();
-        let is_last_chance = sender == self.message.sending_node && self.message.attempts > 0;
-        if sender == service.context.node_name && self.own_send.is_none() {
-            self.own_send = service.context.sends.begin();
-        }
-        self.message.sending_node = sender;
-        // Even without a change, this keeps a former leader whose attempt was delayed by the
-        // provider from marking the message as not started.
-        self.save().await?;
+        let unanswered_node = self.message.sending_node.clone();
+        let sender = self.record_sender(&route.account).await?;
         // The outcome must commit even under another leader, or that one would send the part again.
         service.context.store.end_leader_reads().await?;
         part.was_returned = self.message.returns > 0;
         part.key = self.idempotency_key(name);
-        let answer = service.send_to_provider(&route.account, part, self.next_attempt()).await;
-        // If only its response was lost, the same node knows that the message is sent.
-        if is_last_chance || !matches!(answer, Err(CallError::Unanswered(_))) {
+        let answer = match sender {
+            Ok(node) => service.send_from(&node, &route.account, part).await,
+            Err(error) => Err(CallError::Failed(error)),
+        };
+        // A node whose answer is missing is asked once more, because it may have sent the part.
+        let was_retry = unanswered_node == self.message.sending_node && self.message.attempts > 0;
+        if was_retry || !matches!(answer, Err(CallError::Unanswered(_))) {
             self.message.sending_node.clear();
         }
         let answer = answer.map_err(ProviderError::from);
@@ -496,7 +514,7 @@ impl<'a> Sending<'a> {
     /// as an attempt.
     fn handle_failure(&mut self, route: &Route, error: &ProviderError) -> Outcome {
         let mut reason = truncate(&error.to_string(), REASON_BYTES_MAX).to_owned();
-        // An attempt whose node is asked again has not ended yet.
+        // While a node is asked again, the attempts do not rotate to another site.
         if self.message.sending_node.is_empty() {
             let is_unreached = error.scope == Scope::Account && error.retry == Retry::Backoff;
             self.message.outages =
