@@ -192,28 +192,12 @@ impl DevCluster {
 /// # Errors
 /// See [`NodeError`].
 pub async fn dev(env: Env, options: DevOptions) -> Result<DevCluster, NodeError> {
-    dev_with(env, options, archive_options).await
+    dev_with(env, options, archive_options, None).await
 }
 
-/// Like `dev`, but derives each node's archive limits from its configuration with `archive`.
+/// Like `dev`, but derives each node's archive limits from its configuration with `archive`, and
+/// can add a channel adapter.
 pub async fn dev_with(
-    env: Env,
-    options: DevOptions,
-    archive: fn(&Config) -> ArchiveOptions,
-) -> Result<DevCluster, NodeError> {
-    start_cluster(env, options, archive, None).await
-}
-
-/// Like `dev`, with one more channel adapter.
-pub async fn dev_with_adapter(
-    env: Env,
-    options: DevOptions,
-    adapter: Arc<dyn AdapterFactory>,
-) -> Result<DevCluster, NodeError> {
-    start_cluster(env, options, archive_options, Some(adapter)).await
-}
-
-async fn start_cluster(
     env: Env,
     options: DevOptions,
     archive: fn(&Config) -> ArchiveOptions,

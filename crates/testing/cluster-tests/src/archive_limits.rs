@@ -47,7 +47,7 @@ pub(crate) async fn two_days_with(
     let clock = Arc::new(memory::ManualClock::default());
     let env = Env { clock: clock.clone(), ..memory::env(seed) };
     let options = DevOptions { port: 0, ..slow_heartbeat_options() };
-    let dev = dev_with(env.clone(), options, archive).await.unwrap();
+    let dev = dev_with(env.clone(), options, archive, None).await.unwrap();
     wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
     // Puts the second eviction midway between two pruning passes, so that nothing is pruned yet.
@@ -130,7 +130,7 @@ async fn transcript_that_is_archived_late_expires_by_the_day_of_its_end() {
     let clock = Arc::new(memory::ManualClock::default());
     let env = Env { clock: clock.clone(), ..memory::env(64) };
     let options = DevOptions { port: 0, ..slow_heartbeat_options() };
-    let dev = dev_with(env.clone(), options, archive_options).await.unwrap();
+    let dev = dev_with(env.clone(), options, archive_options, None).await.unwrap();
     wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
     let id = open_conversation(&client).await;

@@ -12,7 +12,7 @@ use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::api::{DrainRequest, DrainTarget, ListConversationsRequest, drain_target};
 use client::{AgentLogin, AgentSession, Client};
 use platform::Env;
-use server::dev::{DevCluster, DevOptions, dev_with_adapter};
+use server::dev::{DevCluster, DevOptions, dev_with};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -121,7 +121,9 @@ impl InFlight {
         let (env, _) = env_with_running_clock(seed);
         let provider = SlowProvider { answer_time, delivered: watch::Sender::default() };
         let options = DevOptions { port: 0, ..slow_heartbeat_options() };
-        let dev = dev_with_adapter(env.clone(), options, Arc::new(provider.clone())).await.unwrap();
+        let adapter: Arc<dyn AdapterFactory> = Arc::new(provider.clone());
+        let dev = dev_with(env.clone(), options, server::archive_options, Some(adapter));
+        let dev = dev.await.unwrap();
         wait_ready(&dev).await;
         let admin = client_of(&env, &dev.api_addresses()[BYSTANDER..=BYSTANDER]);
         let settings = ChannelSettings { adapter: SPEC.name.to_owned(), ..Default::default() };
