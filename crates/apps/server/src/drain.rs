@@ -1,7 +1,7 @@
 //! Graceful shutdown and operator-initiated drains.
 //!
-//! Shutdown clears readiness, finishes the calls to providers, transfers leaderships, tells streams
-//! to reconnect elsewhere, and then closes the remaining connections. It finishes within the drain
+//! Shutdown clears readiness, transfers leaderships, tells streams to reconnect elsewhere, finishes
+//! the sends to providers, and then closes the remaining connections. It ends within the drain
 //! deadline regardless of what clients, peers and providers do. An operator drain moves clients to
 //! other nodes but keeps the node running.
 //! The `api` crate sends the final stream messages, and the `listener` crate manages connections.
@@ -39,15 +39,12 @@ impl RunningNode {
         if self.cluster.begin_shutdown() {
             return;
         }
-        let available = deadline.saturating_sub(CLOSE_TIMEOUT);
-        let until = Instant::now() + available;
+        let until = Instant::now() + deadline.saturating_sub(CLOSE_TIMEOUT);
         tracing::info!(at_node = self.identity.node_name, "the node is shutting down");
         self.readiness_state.is_ready.send_replace(false);
         self.health.set_ready(false).await;
         self.api.stop_accepting();
-        // Leave a third of the time for the remaining steps. A slower send can still end during them.
-        let sends = &self.services.sends;
-        timeout(available * 2 / 3, sends.finish()).await.ok();
+        self.services.sends.close();
         let transfer = until.min(Instant::now() + LEADER_TRANSFER_TIMEOUT);
         let state = self.cluster.control();
         tokio::join!(
@@ -64,11 +61,9 @@ impl RunningNode {
         self.streams.drain(STREAM_CLOSE_SPREAD).await;
         self.health.close().await;
         self.api.drain(until).await;
-        if timeout_at(until, sends.finish()).await.is_err() {
-            tracing::warn!("timed out finishing the sends in flight; a message may be sent twice");
-        }
+        self.services.sends.finish(until).await;
         if state.nodes.len() > 1 {
-            sends.linger(until).await;
+            self.services.sends.linger(until).await;
         }
         if timeout(CLOSE_TIMEOUT, self.close()).await.is_err() {
             tracing::warn!(

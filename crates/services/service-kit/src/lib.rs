@@ -228,7 +228,7 @@ pub struct ServiceContext {
     pub data_dir: PathBuf,
     /// The node configuration, which changes when it is reloaded.
     pub config: watch::Receiver<Config>,
-    /// The calls to providers that the node finishes before it shuts down.
+    /// The sends that the node finishes before it stops.
     pub sends: SendsInFlight,
     /// Canceled when the node shuts down.
     pub stop: CancellationToken,

@@ -1,19 +1,20 @@
-//! Lets a node finish its calls to providers before it shuts down.
+//! Lets a node finish its sends before it shuts down or leaves the cluster.
 //!
-//! Only the node that has called a provider knows that a message is sent, until the outbox has
-//! recorded it. If the node stopped in between, another one would send the message again.
+//! Until the outbox has recorded a provider's answer, only two nodes can know that a message is sent:
+//! the one that has called the provider, and the one whose outbox has asked it to. If they stopped
+//! in between, another node would send the message again.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// How long a node stays up after a send. Its answer must reach the node that has asked, and a new
+/// How long a node stays after a send. Its answer must reach the node that has asked, and a new
 /// leader can take more than a second to ask.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// Counts the sends that a node must finish before it shuts down. Cheap to clone.
+/// Counts the sends that a node must finish before it stops. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct SendsInFlight {
     state: watch::Sender<State>,
@@ -26,11 +27,11 @@ struct State {
     last_end: Option<Instant>,
 }
 
-/// Delays the node's shutdown until it is dropped.
+/// Delays the node's shutdown or removal until it is dropped.
 pub struct SendGuard(watch::Sender<State>);
 
 impl SendsInFlight {
-    /// Counts a send as in flight, or returns `None` if the node is shutting down.
+    /// Counts a send as in flight, or returns `None` after [`Self::close`].
     pub fn begin(&self) -> Option<SendGuard> {
         // The lock orders this check with the wait in `finish`.
         let has_begun = self.state.send_if_modified(|state| {
@@ -41,17 +42,22 @@ impl SendsInFlight {
         has_begun.then(|| SendGuard(self.state.clone()))
     }
 
-    /// Returns a token that is canceled when the node begins to shut down. Canceling it does not
-    /// affect the node.
-    pub fn closing(&self) -> CancellationToken {
-        self.closing.child_token()
+    /// Refuses all further sends.
+    pub fn close(&self) {
+        self.closing.cancel();
     }
 
-    /// Stops new sends, and waits for those in flight.
-    pub async fn finish(&self) {
-        self.closing.cancel();
-        // The wait cannot fail, because `self` has the sender.
-        drop(self.state.subscribe().wait_for(|state| state.guards == 0).await);
+    /// Runs `work`, and returns `None` instead if the node refuses sends before it has ended.
+    pub async fn unless_closed<F: Future>(&self, work: F) -> Option<F::Output> {
+        self.closing.run_until_cancelled(work).await
+    }
+
+    /// Waits until no send is in flight. Logs a warning if `deadline` comes first.
+    pub async fn finish(&self, deadline: Instant) {
+        let mut state = self.state.subscribe();
+        if timeout_at(deadline, state.wait_for(|state| state.guards == 0)).await.is_err() {
+            tracing::warn!("timed out finishing the sends in flight; a message may be sent twice");
+        }
     }
 
     /// Waits until two seconds have passed since the last send ended, or until `deadline`.
@@ -60,6 +66,12 @@ impl SendsInFlight {
         if let Some(last_end) = last_end {
             sleep_until(deadline.min(last_end + LINGER)).await;
         }
+    }
+
+    /// Returns true if no send has been in flight for two seconds.
+    pub fn is_idle(&self) -> bool {
+        let state = self.state.borrow();
+        state.guards == 0 && state.last_end.is_none_or(|end| end.elapsed() >= LINGER)
     }
 }
 

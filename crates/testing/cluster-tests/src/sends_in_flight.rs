@@ -9,10 +9,13 @@ use channel_adapter::{
     OptionError, Options, OutboundMessage, Polled, ProviderError, SendLimits,
 };
 use channels::v1::{ChannelSettings, SetChannelRequest};
-use client::api::{DrainRequest, DrainTarget, ListConversationsRequest, drain_target};
+use client::api::{
+    DrainRequest, DrainTarget, ListConversationsRequest, RemoveNodeRequest, drain_target,
+};
 use client::{AgentLogin, AgentSession, Client};
 use platform::Env;
 use server::dev::{DevCluster, DevOptions, dev_with};
+use service_kit::{Address, OutboxMessage, Transaction};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -20,6 +23,7 @@ use crate::channel_failover::until;
 use crate::conversations::{
     WAIT, accept_by_any, client_of, env_with_running_clock, slow_heartbeat_options, wait_ready,
 };
+use crate::dev_cluster::join_second_node;
 
 /// The index of the node at `sha`, which leads the only cell.
 const LEADER: usize = 0;
@@ -73,7 +77,7 @@ impl Adapter for SlowProvider {
             templates: false,
             sender_is_forgeable: false,
             probe_interval: Some(Duration::from_secs(1)),
-            send_limits: SendLimits { concurrent_max: 8, rate_max: None },
+            send_limits: SendLimits { concurrent_max: 64, rate_max: None },
         }
     }
 
@@ -110,6 +114,7 @@ fn start_sessions(client: &Client) -> Vec<AgentSession> {
 
 /// A cluster in which the first of two replies is with the provider.
 struct InFlight {
+    env: Env,
     dev: DevCluster,
     admin: Client,
     provider: SlowProvider,
@@ -142,7 +147,7 @@ impl InFlight {
         for text in ["reply 1", "reply 2"] {
             agent.reply(&id, epoch, text).await.unwrap();
         }
-        let in_flight = Self { dev, admin, provider, _agent: agent };
+        let in_flight = Self { env, dev, admin, provider, _agent: agent };
         assert_eq!(in_flight.replies_until("reply 1").await, ["reply 1"]);
         assert!(in_flight.dev.nodes()[LEADER].leads_a_cell());
         in_flight
@@ -154,6 +159,36 @@ impl InFlight {
         let arrived = delivered.wait_for(|texts| texts.iter().any(|text| text == last));
         let texts = timeout(WAIT, arrived).await.expect(last).unwrap();
         texts.iter().filter(|text| text.starts_with("reply")).cloned().collect()
+    }
+
+    /// Drains the leader's site, and waits until another node leads.
+    async fn drain_leader(&self) {
+        let target =
+            Some(DrainTarget { target: Some(drain_target::Target::Site("sha".to_owned())) });
+        let drain = DrainRequest { target, reason: "new disks".to_owned(), ..Default::default() };
+        self.admin.call(drain).await.unwrap();
+        let has_moved = async || (!self.dev.nodes()[LEADER].leads_a_cell()).then_some(());
+        timeout(LONG / 2, until("another node leads", has_moved)).await.unwrap();
+    }
+
+    /// Adds the message `THREAD/SEQUENCE` to each of these threads of the leader's account.
+    async fn enqueue(&self, threads: std::ops::Range<usize>, sequence: u32) {
+        let context = self.dev.nodes()[LEADER].service_context();
+        let mut writes = Transaction::default();
+        for thread in threads {
+            let customer =
+                Address { account: LEADERS_ACCOUNT.to_owned(), customer: thread.to_string() };
+            let message = OutboxMessage {
+                thread: format!("thread/{thread:03}"),
+                sequence,
+                recipient: Some(customer.clone()),
+                customer,
+                text: format!("{thread}/{sequence}"),
+                ..OutboxMessage::default()
+            };
+            context.links.channels.get().unwrap().enqueue(&mut writes, &message);
+        }
+        context.store.commit(1, writes).await.unwrap().unwrap();
     }
 
     async fn expect_each_reply_once(self) {
@@ -186,14 +221,33 @@ async fn send_on_another_node_outlasts_the_leader_that_asked_for_it() {
 #[tokio::test(start_paused = true)]
 async fn new_leader_asks_the_drained_node_for_the_result_of_its_send() {
     let cluster = InFlight::start(3814, LEADERS_ACCOUNT, LONG).await;
-    let target = Some(drain_target::Target::Site("sha".to_owned()));
-    let drain = DrainRequest {
-        target: Some(DrainTarget { target }),
-        reason: "new disks".to_owned(),
-        ..Default::default()
-    };
-    cluster.admin.call(drain).await.unwrap();
-    let has_moved = async || (!cluster.dev.nodes()[LEADER].leads_a_cell()).then_some(());
-    timeout(LONG / 2, until("another node leads", has_moved)).await.unwrap();
+    cluster.drain_leader().await;
     cluster.expect_each_reply_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_leader_records_the_sends_that_its_busy_successor_has_not_reached() {
+    let cluster = InFlight::start(3816, LEADERS_ACCOUNT, LONG).await;
+    cluster.enqueue(0..130, 1).await;
+    sleep(BRIEF).await;
+    // A further message moves a thread to the end of the line.
+    cluster.enqueue(0..30, 2).await;
+    cluster.drain_leader().await;
+    sleep(LONG).await;
+    cluster.dev.nodes()[LEADER].shutdown().await;
+    cluster.replies_until("29/2").await;
+    let first = cluster.provider.delivered.borrow().iter().filter(|text| *text == "29/1").count();
+    assert_eq!(first, 1);
+    cluster.expect_each_reply_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_is_removed_only_after_its_send() {
+    let cluster = InFlight::start(3817, LEADERS_ACCOUNT, 3 * LONG).await;
+    let successor = join_second_node(&cluster.env, &cluster.dev).await;
+    let remove = RemoveNodeRequest { node: "sha-n1".to_owned(), ..Default::default() };
+    cluster.admin.call(remove).await.unwrap();
+    timeout(WAIT, cluster.dev.nodes()[LEADER].failure()).await.expect("the node is removed");
+    cluster.expect_each_reply_once().await;
+    successor.kill().await;
 }

@@ -647,7 +647,7 @@ pub(crate) struct Fixture {
     node: TestNode,
     pub(crate) world: Arc<World>,
     router: axum::Router,
-    second: TestNode,
+    pub(crate) second: TestNode,
     _third: Option<TestNode>,
 }
 

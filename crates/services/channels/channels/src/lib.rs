@@ -143,7 +143,7 @@ pub fn register(
         [customer_requests, customers, files, kept_files, tickets, visitor_tokens]
     );
     let metrics = metrics::Metrics::new(&registry.metrics);
-    let service = Service::new(context.clone(), factories, metrics);
+    let service = Arc::new(Service::new(context.clone(), factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(relay::METHOD, &peer);
     let link: Arc<dyn Channels> = service.clone();

@@ -11,10 +11,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use platform::trace;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::disk_room::headroom_step_bytes;
-use requests::errors::refusal;
+use requests::errors::{internal, not_leader, refusal};
 use service_kit::{
     Address, Channels as _, DAY_MS, Delivery, Entity, HOUR_MS, Headroom, MINUTE_MS, Order,
     OutboxMail, OutboxMessage, Scan, Stored, Timer, Transaction, contended, not_allowed, truncate,
@@ -205,10 +206,6 @@ impl Timer for OutboxTimer {
         OutboxTask::KIND
     }
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
-
     fn horizon_ms(&self) -> Option<u64> {
         Some(WAKE_MS_MAX)
     }
@@ -223,9 +220,24 @@ impl Timer for OutboxTimer {
         running.filter(|other| other.index_keys.first() == account).count() < CONCURRENT_MAX
     }
 
+    /// The run has a task of its own, so that it records the answer to a send in flight even if this
+    /// node stops leading. The next leader may reach the thread only after the sending node has gone.
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let service = &*self.0;
         let due = Stored::<OutboxTask>::decode(due)?;
+        let service = self.0.clone();
+        let running = async move {
+            let context = &service.context;
+            let run =
+                context.store.as_leader(OutboxTask::KIND, cell, Self::run(&service, cell, due));
+            context.stop.run_until_cancelled(run).await.unwrap_or_else(|| Err(not_leader(None)))
+        };
+        let task = self.0.context.env.edge.spawn("outbox", trace::in_span(None, running));
+        task.await.map_err(|error| internal(error.to_string()))?
+    }
+}
+
+impl OutboxTimer {
+    async fn run(service: &Service, cell: u32, due: Stored<OutboxTask>) -> Result<(), Refusal> {
         service.check_room_for_progress(cell)?;
         // A node that has just started may not know the accounts yet.
         service.context.routing_config()?;
@@ -290,6 +302,8 @@ impl Run<'_> {
         loop {
             let count = page.items.len();
             for (index, stored) in page.items.into_iter().enumerate() {
+                // A former leader only finishes the message that it has begun.
+                service.led(self.cell).ok_or_else(|| not_leader(None))?;
                 let is_last = index + 1 == count && page.next_cursor.is_empty();
                 let mut sending = Sending::new(service, self.cell, stored);
                 if is_last && self.next.due_wall_ms == 0 {

@@ -12,11 +12,9 @@ use channel_adapter::{
     SendLimits, html,
 };
 use parking_lot::Mutex;
-use platform::trace;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::Address;
 use tokio::sync::OnceCell;
-use tokio_util::sync::CancellationToken;
 
 use crate::failed_calls::without_message;
 use crate::hold::{Evidence, REFUSED};
@@ -47,8 +45,12 @@ impl RecentSends {
         if let Some((_, result)) = sends.iter().rfind(|(known, _)| known == key) {
             return result.clone();
         }
-        if sends.len() >= RECENT_SENDS_MAX {
-            sends.pop_front();
+        // A send in flight holds its result, and must stay however many others pass it.
+        let is_over = |(_, result): &(String, Arc<_>)| Arc::strong_count(result) == 1;
+        while sends.len() >= RECENT_SENDS_MAX
+            && let Some(oldest) = sends.iter().position(is_over)
+        {
+            sends.remove(oldest);
         }
         let result = Arc::new(OnceCell::new());
         sends.push_back((key.to_owned(), result.clone()));
@@ -69,42 +71,30 @@ fn asked_delay(error: &ProviderError) -> Duration {
 
 impl Service {
     /// Sends a message, unless the provider has accepted an attempt whose result the caller has missed.
-    ///
-    /// Once the provider has been called, the send continues without the caller, whose cell may get
-    /// another leader. That leader's attempt then receives the result.
     pub(crate) async fn send_here(
         &self,
         account: &str,
-        connection: Connection,
+        connection: &Connection,
         outgoing: Outgoing,
     ) -> Result<Accepted, ProviderError> {
-        let service = self.this.upgrade().ok_or_else(shutting_down)?;
-        let account = account.to_owned();
-        let unwanted = self.context.sends.closing();
-        let _while_caller_waits = unwanted.clone().drop_guard();
-        let sending = async move {
-            let context = &service.context;
-            let changed = service.reach_changes(&account, &context.site, &context.node_name, false);
-            let result = service.local(&account).recent_sends.result_of(&outgoing.key);
-            let send = || service.send_in_turn(&account, &connection, outgoing, &unwanted);
-            tokio::select! {
-                biased;
-                result = result.get_or_try_init(send) => result.cloned(),
-                error = changed => Err(error.into()),
-                () = context.stop.cancelled() => Err(internal("the sending node has stopped")),
-            }
-        };
-        let task = self.context.env.edge.spawn("provider send", trace::in_span(None, sending));
-        task.await.unwrap_or_else(|error| Err(internal(&error.to_string())))
+        // A relayed call outlasts its caller, who has turned to another site if this one is down.
+        let changed =
+            self.reach_changes(account, &self.context.site, &self.context.node_name, false);
+        let result = self.local(account).recent_sends.result_of(&outgoing.key);
+        let send = || self.send_in_turn(account, connection, outgoing);
+        tokio::select! {
+            biased;
+            result = result.get_or_try_init(send) => result.cloned(),
+            error = changed => Err(error.into()),
+        }
     }
 
-    /// Sends a message when its turn has come, unless it is `unwanted` before the provider is called.
+    /// Sends a message when its turn has come, unless the node begins to shut down before that.
     async fn send_in_turn(
         &self,
         account: &str,
         connection: &Connection,
         outgoing: Outgoing,
-        unwanted: &CancellationToken,
     ) -> Result<Accepted, ProviderError> {
         // The node that chose the account may have an older replica than this one.
         if outgoing.is_for_staff && !self.sends_staff_mail(account) {
@@ -118,14 +108,13 @@ impl Service {
             limits = SendLimits { concurrent_max: 1, ..limits };
         }
         let turn = local.pacer.take_turn(limits, outgoing.is_automatic);
-        let turn = unwanted.run_until_cancelled(turn).await.ok_or_else(shutting_down)?;
+        let turn = self.context.sends.unless_closed(turn).await.ok_or_else(shutting_down)?;
         let turn = turn.map_err(|delay| {
             ProviderError::message(Cause::Internal, Retry::After(delay), PACED_REASON)
         })?;
         // The messages ahead in the line may have been refused.
         let is_trial = self.check_hold(account, &outgoing)?;
-        let message = unwanted.run_until_cancelled(self.load_message(account, outgoing)).await;
-        let message = message.ok_or_else(shutting_down)?.map_err(from_refusal)?;
+        let message = self.load_message(account, outgoing).await.map_err(from_refusal)?;
         let _in_flight = self.context.sends.begin().ok_or_else(shutting_down)?;
         let send = async { connection.adapter.send(&message).await.map_err(mask_error) };
         let send = self.observe(Call::Send(&message), account, connection, send);
@@ -281,5 +270,21 @@ impl Service {
             reply_token: outgoing.reply_token,
             webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn send_in_flight_is_remembered_however_many_follow() {
+        let sends = RecentSends::default();
+        let slow = sends.result_of("slow");
+        for key in 0..2 * RECENT_SENDS_MAX {
+            sends.result_of(&key.to_string());
+        }
+        assert!(Arc::ptr_eq(&slow, &sends.result_of("slow")));
+        assert_eq!(sends.0.lock().len(), RECENT_SENDS_MAX);
     }
 }

@@ -410,25 +410,26 @@ fn senders(node: &Fixture, account: &str) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn node_that_shuts_down_finishes_its_send_and_leaves_the_waiting_one_to_another() {
     let node = Fixture::at_three_sites().await;
-    node.world.provider(MAIL, |provider| {
+    node.world.provider(SALES, |provider| {
         provider.send_time = 4 * SECOND;
         provider.send_limits = Some(SendLimits { concurrent_max: 1, rate_max: None });
     });
-    node.configure(MAIL, |_| {}).await;
-    reply_to_many(&node, MAIL, 2, 1).await;
+    node.call(node.setting(SALES, &[])).await.unwrap();
+    wait(1).await;
+    reply_to_many(&node, SALES, 2, 1).await;
     wait(2).await;
-    node.context.sends.finish().await;
-    assert_eq!(senders(&node, MAIL), ["fra 0/1"]);
-    let left = node.context.store.get::<Queued>(1, &queued_id("thread/0", 1)).await;
-    assert!(left.unwrap().is_none());
-    wait(10).await;
-    assert_eq!(senders(&node, MAIL), ["fra 0/1", "iad 1/1"]);
+    let sends = &node.second.context.sends;
+    sends.close();
+    sends.finish(tokio::time::Instant::now() + 60 * SECOND).await;
+    assert_eq!(senders(&node, SALES), ["iad 0/1"]);
+    wait(4).await;
+    assert_eq!(senders(&node, SALES), ["iad 0/1", "fra 1/1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn test_message_passes_a_node_that_shuts_down() {
     let node = Fixture::at_three_sites().await;
-    node.context.sends.finish().await;
+    node.context.sends.close();
     let test = v1::TestChannelRequest {
         request_id: node.id(),
         account: MAIL.to_owned(),

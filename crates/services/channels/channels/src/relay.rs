@@ -159,9 +159,9 @@ impl Service {
             Ok(config) if is_sending => config.site.to_string(),
             _ => self.context.site.clone(),
         };
-        sites.sort_by_key(|site| {
-            // A node that stops cannot wait long for its sends in flight, so it comes last.
-            (site.state.health, site.node.stops_soon(), site.node.site != preferred)
+        // A node that stops cannot wait long for its sends in flight, and one that sends cannot leave.
+        sites.sort_by_key(|Site { node, state }| {
+            (node.is_leaving, state.health, node.is_drained, node.site != preferred)
         });
         let position = attempt as usize % sites.len().max(1);
         let site = sites.into_iter().nth(position);
@@ -296,7 +296,7 @@ impl Service {
             let connection = connection.map_err(|refused| internal(&refused.message));
             match action {
                 Action::Send(message) => {
-                    let accepted = self.send_here(account, connection?, message).await?;
+                    let accepted = self.send_here(account, &connection?, message).await?;
                     return Ok(Acceptance::from(accepted).encode_to_vec());
                 }
                 Action::Poll(cursor) => {

@@ -8,6 +8,7 @@
 use channel_adapter::{Accepted, DeliveryReport, DeliveryStatus, ProviderError, Retry, Scope};
 use mutants::mutant;
 use proto_api::v1::Refusal;
+use requests::errors::not_leader;
 use service_kit::{
     ClusterNode, DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored,
     Transaction, locales, truncate,
@@ -90,8 +91,8 @@ pub(crate) struct Sending<'a> {
     pub(crate) last_writes: Option<Transaction>,
     /// True once `last_writes` has committed.
     pub(crate) has_ended_task: bool,
-    /// Keeps this node running until the result of its own send has committed.
-    own_send: Option<SendGuard>,
+    /// Keeps this node running until the result of a send has committed.
+    in_flight: Option<SendGuard>,
 }
 
 impl<'a> Sending<'a> {
@@ -106,7 +107,7 @@ impl<'a> Sending<'a> {
             writes,
             last_writes: None,
             has_ended_task: false,
-            own_send: None,
+            in_flight: None,
         }
     }
 
@@ -400,9 +401,6 @@ impl<'a> Sending<'a> {
         let service = self.service;
         let mut sender = service.choose_sender(account, &self.message);
         while let Ok(node) = sender {
-            if node.name == service.context.node_name && self.own_send.is_none() {
-                self.own_send = service.context.sends.begin();
-            }
             self.message.sending_node.clone_from(&node.name);
             // Even without a change, this keeps a former leader whose attempt was delayed by the
             // provider from marking the message as not started.
@@ -425,6 +423,10 @@ impl<'a> Sending<'a> {
         name: &str,
     ) -> Result<Result<Accepted, ProviderError>, Refusal> {
         let service = self.service;
+        if self.in_flight.is_none() {
+            // A node that shuts down leaves the message to its successor.
+            self.in_flight = Some(service.context.sends.begin().ok_or_else(|| not_leader(None))?);
+        }
         let unanswered_node = self.message.sending_node.clone();
         let sender = self.record_sender(&route.account).await?;
         // The outcome must commit even under another leader, or that one would send the part again.

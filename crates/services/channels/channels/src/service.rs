@@ -1,7 +1,7 @@
 //! The service's state on one node, and the lookups that all its parts share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
@@ -36,8 +36,6 @@ const WEBHOOKS_MAX: usize = 128;
 pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct Service {
-    /// Lets a method start a task that outlives its caller.
-    pub(crate) this: Weak<Self>,
     pub(crate) context: ServiceContext,
     pub(crate) factories: BTreeMap<&'static str, Arc<dyn AdapterFactory>>,
     pub(crate) metrics: Metrics,
@@ -90,16 +88,15 @@ impl Service {
         context: ServiceContext,
         factories: Vec<Arc<dyn AdapterFactory>>,
         metrics: Metrics,
-    ) -> Arc<Self> {
+    ) -> Self {
         let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
-        Arc::new_cyclic(|this| Self {
-            this: this.clone(),
+        Self {
             context,
             factories: named.collect(),
             metrics,
             locals: Mutex::default(),
             waiting: Mutex::default(),
-        })
+        }
     }
 
     /// Returns the state of an account that has an adapter.

@@ -327,6 +327,10 @@ impl Attachments {
             Operation::Write(chunk) => self.local.write(chunk).await.map(|()| Bytes::new()),
             Operation::Read(chunk) => self.local.read_chunk(&chunk).await,
             Operation::Remove(blob) => self.local.remove(&blob).await.map(|()| Bytes::new()),
+            // A removed node could no longer report the results of its sends.
+            Operation::HasHandedOver(_) if !self.context.sends.is_idle() => {
+                return Err(unavailable("messages are still being sent"));
+            }
             Operation::HasHandedOver(_) if self.has_handed_over() => Ok(Bytes::new()),
             Operation::HasHandedOver(_) => return Err(unavailable("files are still being copied")),
             Operation::CountShort(_) => match self.short_files() {
@@ -346,8 +350,8 @@ impl Attachments {
     }
 }
 
-/// Returns whether the files of the leaving node with this name have enough copies elsewhere, or
-/// `None` if that node cannot be reached.
+/// Returns whether the files of the leaving node with this name have enough copies elsewhere and its
+/// sends have ended, or `None` if that node cannot be reached.
 pub async fn has_handed_over(context: &ServiceContext, name: &str) -> Option<bool> {
     let nodes = context.cluster.nodes();
     nodes.iter().find(|node| node.name == name && node.is_reachable)?;
