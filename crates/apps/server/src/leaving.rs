@@ -61,7 +61,7 @@ pub(crate) fn site_uses(declared: SiteUses) -> control_plane::SiteUses {
     })
 }
 
-/// Returns the state of the files of the leaving node with this name.
+/// Returns the state of the files and the sends of the leaving node with this name.
 pub(crate) async fn handover(services: ServiceContext, name: String) -> Handover {
     let files = &services.links.stored_files;
     match attachments::has_handed_over(&services, &name).await {

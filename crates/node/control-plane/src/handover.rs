@@ -15,9 +15,9 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// The state of a leaving node's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover {
-    /// The node says that the others have enough copies.
+    /// The node says that the others have enough copies, and that its sends have ended.
     Done,
-    /// The node is still copying.
+    /// The node is still copying or sending.
     InProgress,
     /// The node is unreachable, and may have the only copy of something.
     Stranded,
@@ -28,7 +28,7 @@ pub enum Handover {
 #[derive(Clone, Copy)]
 struct Wait {
     since: Instant,
-    /// True if the node itself has said that it is still copying.
+    /// True if the node itself has said that it is not done.
     has_answered: bool,
 }
 

@@ -23,7 +23,7 @@ pub(super) fn describe_retirement(control: &ControlState, status: &mut GetStatus
     let progress = if !groups.is_empty() {
         format!("moving its votes and data in {}", groups.join(", "))
     } else if !nodes.is_empty() {
-        format!("copying the files of {}", nodes.join(", "))
+        format!("copying the files and finishing the sends of {}", nodes.join(", "))
     } else if let Some(obstacles) = control_plane::retirement_obstacles(control) {
         format!("waiting for an operator: {obstacles}")
     } else {

@@ -180,15 +180,26 @@ pub(super) async fn start_node_at(
     name: &str,
     peer_address: &str,
 ) -> Node {
+    let (mut config, env) = prepare_node_at(env, dev, at, name);
+    config.listen.advertise_peer = peer_address.to_owned();
+    run(config, env).await.unwrap()
+}
+
+/// Returns the configuration and the environment of a node that joins at the site with index `at`.
+pub(super) fn prepare_node_at(
+    env: &Env,
+    dev: &DevCluster,
+    at: usize,
+    name: &str,
+) -> (config::Config, Env) {
     let options = DevOptions { port: 0, ..DevOptions::default() };
     let mut config = config(&options, at);
     config.node.name = name.to_owned();
-    config.listen.advertise_peer = peer_address.to_owned();
     config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
     config.cluster.join_token = dev.nodes()[2].join_token(&config.site.name);
     let env =
         Env { random: env.random.fork(), disk: Arc::new(MemoryDisk::default()), ..env.clone() };
-    run(config, env).await.unwrap()
+    (config, env)
 }
 
 async fn view(stream: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {

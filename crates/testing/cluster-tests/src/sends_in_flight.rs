@@ -23,7 +23,7 @@ use crate::channel_failover::until;
 use crate::conversations::{
     WAIT, accept_by_any, client_of, env_with_running_clock, slow_heartbeat_options, wait_ready,
 };
-use crate::dev_cluster::join_second_node;
+use crate::dev_cluster::prepare_node_at;
 
 /// The index of the node at `sha`, which leads the only cell.
 const LEADER: usize = 0;
@@ -198,7 +198,7 @@ impl InFlight {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_that_shuts_down_records_its_own_send_first() {
+async fn leader_that_shuts_down_records_its_own_send() {
     let cluster = InFlight::start(3811, LEADERS_ACCOUNT, BRIEF).await;
     cluster.dev.nodes()[LEADER].shutdown().await;
     cluster.expect_each_reply_once().await;
@@ -244,7 +244,10 @@ async fn former_leader_records_the_sends_that_its_busy_successor_has_not_reached
 #[tokio::test(start_paused = true)]
 async fn node_is_removed_only_after_its_send() {
     let cluster = InFlight::start(3817, LEADERS_ACCOUNT, 3 * LONG).await;
-    let successor = join_second_node(&cluster.env, &cluster.dev).await;
+    let (config, env) = prepare_node_at(&cluster.env, &cluster.dev, LEADER, "sha-n2");
+    let adapter = Arc::new(cluster.provider.clone());
+    let successor = server::run_with_adapter(config, env, adapter).await.unwrap();
+    timeout(WAIT, successor.ready().wait_for(|ready| *ready)).await.unwrap().unwrap();
     let remove = RemoveNodeRequest { node: "sha-n1".to_owned(), ..Default::default() };
     cluster.admin.call(remove).await.unwrap();
     timeout(WAIT, cluster.dev.nodes()[LEADER].failure()).await.expect("the node is removed");

@@ -77,16 +77,8 @@ impl Service {
         connection: &Connection,
         outgoing: Outgoing,
     ) -> Result<Accepted, ProviderError> {
-        // A relayed call outlasts its caller, who has turned to another site if this one is down.
-        let changed =
-            self.reach_changes(account, &self.context.site, &self.context.node_name, false);
         let result = self.local(account).recent_sends.result_of(&outgoing.key);
-        let send = || self.send_in_turn(account, connection, outgoing);
-        tokio::select! {
-            biased;
-            result = result.get_or_try_init(send) => result.cloned(),
-            error = changed => Err(error.into()),
-        }
+        result.get_or_try_init(|| self.send_in_turn(account, connection, outgoing)).await.cloned()
     }
 
     /// Sends a message when its turn has come, unless the node begins to shut down before that.

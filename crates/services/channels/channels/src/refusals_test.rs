@@ -392,7 +392,7 @@ async fn lost_response_after_an_earlier_failure_is_not_repeated_either() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_that_is_being_removed_begins_no_sends() {
+async fn another_site_sends_for_a_node_that_is_being_removed() {
     let node = Fixture::at_three_sites().await;
     node.cluster.nodes.lock()[0].is_leaving = true;
     reply_to_many(&node, MAIL, 1, 1).await;

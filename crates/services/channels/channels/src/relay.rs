@@ -9,7 +9,7 @@ use bytes::Bytes;
 use channel_adapter::{Accepted, Cause, OutboundMessage, ProviderError, Retry};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::message_malformed;
+use requests::errors::{message_malformed, refusal};
 use service_kit::{Address, ClusterNode, PeerHandler, Span};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,6 +25,7 @@ use crate::trail::failure_name;
 use crate::v1::ChannelHealth;
 
 pub(crate) const METHOD: &str = "channels.relay";
+const HEALTH_CHANGED: &str = "the channel's health changed during the call";
 /// The deadline of a provider's answer to a send or a download.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for a mail. Servers answer only after scanning it, and a retry would send it twice.
@@ -210,7 +211,7 @@ impl Service {
         let result = tokio::select! {
             biased;
             result = self.relay(&node.name, account, action, limit + STORE_TIMEOUT) => result,
-            error = changed => return Err(error),
+            () = changed => return Err(CallError::Unanswered(HEALTH_CHANGED.to_owned())),
         };
         match (&result, recipient) {
             (Ok(_), Some(recipient)) => local.monitor.report_sent(&recipient),
@@ -222,15 +223,15 @@ impl Service {
         result
     }
 
-    /// Completes with the error that cancels a call when its node, that node's site or the account
+    /// Completes when a call must be canceled, because its node, that node's site or the account
     /// goes down. A poll is also canceled when one of them comes up.
-    pub(crate) fn reach_changes(
+    fn reach_changes(
         &self,
         account: &str,
         site: &str,
         node: &str,
         is_poll: bool,
-    ) -> impl Future<Output = CallError> {
+    ) -> impl Future<Output = ()> {
         let before = self.reach(account, site, node);
         async move {
             loop {
@@ -238,8 +239,7 @@ impl Service {
                 let now = self.reach(account, site, node);
                 // A recovery does not cancel a send, which could then be repeated.
                 if now != before && (is_poll || now < before) {
-                    let reason = "the channel's health changed during the call";
-                    return CallError::Unanswered(reason.to_owned());
+                    return;
                 }
             }
         }
@@ -393,7 +393,18 @@ impl PeerHandler for Service {
     async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
         let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
         let action = request.action.ok_or_else(message_malformed)?;
-        let outcome = match self.execute(&request.account, action).await {
+        let is_send = matches!(action, Action::Send(_));
+        let context = &self.context;
+        // A handler outlasts its caller, who sends from another site once this one is down.
+        let changed = async {
+            self.reach_changes(&request.account, &context.site, &context.node_name, false).await
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.execute(&request.account, action) => result,
+            () = changed, if is_send => return Err(refusal(ErrorReason::NodeUnreachable, HEALTH_CHANGED)),
+        };
+        let outcome = match result {
             Ok(value) => Outcome::Done(value.into()),
             Err(error) => Outcome::Failed((&error).into()),
         };
