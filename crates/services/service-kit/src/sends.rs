@@ -47,7 +47,7 @@ impl SendsInFlight {
         self.closing.cancel();
     }
 
-    /// Runs `work`, and returns `None` instead if the node refuses sends before it has ended.
+    /// Runs `work`, or returns `None` as soon as [`Self::close`] has been called.
     pub async fn unless_closed<F: Future>(&self, work: F) -> Option<F::Output> {
         self.closing.run_until_cancelled(work).await
     }

@@ -221,7 +221,7 @@ impl Timer for OutboxTimer {
     }
 
     /// The run has a task of its own, so that it records the answer to a send in flight even if this
-    /// node stops leading. The next leader may reach the thread only after the sending node has gone.
+    /// node stops leading. With a backlog, the next leader might ask for that answer too late.
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<OutboxTask>::decode(due)?;
         let service = self.0.clone();

@@ -45,7 +45,7 @@ impl RecentSends {
         if let Some((_, result)) = sends.iter().rfind(|(known, _)| known == key) {
             return result.clone();
         }
-        // A send in flight holds its result, and must stay however many others pass it.
+        // Only finished sends are evicted. A send in flight has a second reference to its result.
         let is_over = |(_, result): &(String, Arc<_>)| Arc::strong_count(result) == 1;
         while sends.len() >= RECENT_SENDS_MAX
             && let Some(oldest) = sends.iter().position(is_over)

@@ -25,6 +25,7 @@ use crate::trail::failure_name;
 use crate::v1::ChannelHealth;
 
 pub(crate) const METHOD: &str = "channels.relay";
+/// Why a call was canceled.
 const HEALTH_CHANGED: &str = "the channel's health changed during the call";
 /// The deadline of a provider's answer to a send or a download.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,8 +91,8 @@ pub(crate) fn concerns_only_polling(error: &ProviderError) -> bool {
 }
 
 impl Service {
-    /// Sends a message for a caller who waits, through the node that has the account's budget. If
-    /// that node is shutting down, the next one sends it.
+    /// Sends a verification code or a test message through the node that has the account's budget.
+    /// If that node is shutting down, the next site sends it, provided that there is one.
     pub(crate) async fn send_to_provider(
         &self,
         account: &str,
@@ -395,7 +396,7 @@ impl PeerHandler for Service {
         let action = request.action.ok_or_else(message_malformed)?;
         let is_send = matches!(action, Action::Send(_));
         let context = &self.context;
-        // A handler outlasts its caller, who sends from another site once this one is down.
+        // The caller cannot cancel this handler, and sends from another site once this one is down.
         let changed = async {
             self.reach_changes(&request.account, &context.site, &context.node_name, false).await
         };

@@ -424,7 +424,7 @@ impl<'a> Sending<'a> {
     ) -> Result<Result<Accepted, ProviderError>, Refusal> {
         let service = self.service;
         if self.in_flight.is_none() {
-            // A node that shuts down leaves a message that it has not begun to its successor.
+            // If the node is shutting down, the next leader sends the message.
             self.in_flight = Some(service.context.sends.begin().ok_or_else(|| not_leader(None))?);
         }
         let unanswered_node = self.message.sending_node.clone();

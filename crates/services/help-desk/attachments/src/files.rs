@@ -487,7 +487,7 @@ impl Files for Attachments {
         if let Some(cell) = ticket_cell
             && !owner.cells.contains(&cell)
             && self.may_use_former_cell(address, cell)?
-            // Lookups would find that record first, and only an upload into its cell repairs it.
+            // Lookups try the current cell first, so a lost file there must be repaired there.
             && !self.has_local_record(&owner, &bytes).await?
         {
             owner.cells = vec![cell];
