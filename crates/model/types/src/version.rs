@@ -12,17 +12,17 @@ pub const NO_VERSION: MachineVersion = MachineVersion(0);
 /// The version of the first release, which every cell starts with. Lower numbers were never
 /// released, and their data is refused.
 pub const FIRST_VERSION: MachineVersion = MachineVersion(10);
-/// The newest version that this binary supports. The feature `next-format` adds one that changes no
-/// rule, to test a rolling upgrade.
-pub const NEWEST_VERSION: MachineVersion =
-    MachineVersion(FIRST_VERSION.0 + cfg!(feature = "next-format") as u32);
+/// The version of release 0.4.0. Behavior that a node of 0.3.0 would undo waits until the cluster
+/// has finalized it.
+pub const VERSION_11: MachineVersion = MachineVersion(11);
+/// The newest version that this binary supports.
+pub const NEWEST_VERSION: MachineVersion = VERSION_11;
 
 /// Returns the oldest release that supports a version, or `None` if this binary does not know it.
 pub fn first_release(version: MachineVersion) -> Option<&'static str> {
     match version {
         FIRST_VERSION => Some("0.3.0"),
-        #[cfg(feature = "next-format")]
-        NEWEST_VERSION => Some("next"),
+        VERSION_11 => Some("0.4.0"),
         _ => None,
     }
 }
