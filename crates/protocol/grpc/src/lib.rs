@@ -3,7 +3,7 @@
 //! The message types come from `proto-api` and `proto-internal`. The only handwritten code is
 //! `codec`, which controls how much memory a stream buffers. Limits, retries and validation are in
 //! `client`, `api` and `server`.
-#![allow(missing_docs, reason = "generated code; the comments are in the schemas")]
+#![allow(clippy::too_many_lines, reason = "generated code")]
 #![allow(clippy::all, reason = "generated code")]
 
 pub mod codec;

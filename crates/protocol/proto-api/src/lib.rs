@@ -4,7 +4,7 @@
 //! The types mirror the schemas exactly and contain no logic. `DESCRIPTORS` contains the
 //! descriptors that they were generated from. The gRPC services are in `grpc`, and conversions to
 //! domain types are in `api`.
-#![allow(missing_docs, reason = "generated code; the comments are in the schemas")]
+#![allow(clippy::too_many_lines, reason = "generated code")]
 #![allow(clippy::all, reason = "generated code")]
 
 // The generated code names this crate the same way in every crate that contains a schema.

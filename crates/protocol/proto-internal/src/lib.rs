@@ -3,7 +3,7 @@
 //!
 //! These messages are not part of the public API. The `codec` crate converts them to and from the
 //! state machines' types.
-#![allow(missing_docs, reason = "generated code; the comments are in the schemas")]
+#![allow(clippy::too_many_lines, reason = "generated code")]
 #![allow(clippy::all, reason = "generated code")]
 
 mod methods;

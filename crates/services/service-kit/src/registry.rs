@@ -21,7 +21,7 @@ use crate::{Timer, Worker};
 macro_rules! include_messages {
     ($package:literal) => {
         /// The service's public API.
-        #[allow(missing_docs, clippy::all, reason = "generated code")]
+        #[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
         pub mod v1 {
             include!(concat!(env!("OUT_DIR"), "/", $package, ".v1.rs"));
         }
@@ -30,7 +30,7 @@ macro_rules! include_messages {
         $crate::include_messages!($package);
 
         // The nesting matches the package, because stored messages refer to public ones.
-        #[allow(missing_docs, clippy::all, reason = "generated code")]
+        #[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
         mod store {
             pub(crate) mod v1 {
                 include!(concat!(env!("OUT_DIR"), "/", $package, ".store.v1.rs"));

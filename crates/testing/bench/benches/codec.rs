@@ -3,7 +3,6 @@
 //!
 //! Sizes match the throughput benchmark: 256-byte messages and UUID request IDs. The log and the
 //! state machine are measured by the `raft` and `acd` benchmarks.
-#![allow(missing_docs, reason = "criterion's macros generate a public function")]
 
 use std::hint::black_box;
 

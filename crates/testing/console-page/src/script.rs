@@ -3,8 +3,6 @@
 //! The browser test `tests/console/requests.spec.js` fails if that file and the console differ. In a
 //! request, a string that starts with `$` names a variable.
 
-#![allow(missing_docs, reason = "the fields are the keys of that file")]
-
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;

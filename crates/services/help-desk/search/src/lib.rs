@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use service_kit::{LocalCopies, PeerHandler, Search, ServiceContext};
 
-#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
 mod stored {
     include!(concat!(env!("OUT_DIR"), "/antiphon.search.store.v1.rs"));
 }

@@ -46,7 +46,7 @@ pub mod start;
 use ticket_model::v1;
 
 // The nesting matches the package, because stored messages refer to public ones.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
 mod store {
     /// The stored messages.
     pub mod v1 {
