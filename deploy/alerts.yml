@@ -183,6 +183,15 @@ groups:
           summary: "Follower {{ $labels.peer }} is {{ $value }} entries behind in Raft group {{ $labels.group }}"
           runbook: "runbook.md#follower-lagging"
 
+      - alert: LinkBroken
+        expr: max by (instance, peer) (antiphon_peer_spliced) == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} cannot connect to node {{ $labels.peer }}, and reaches it through a third node"
+          runbook: "runbook.md#link-broken"
+
       - alert: CopyBehind
         expr: max by (site) (antiphon_copy_behind) == 1
         for: 5m

@@ -566,6 +566,19 @@ tests:
           - { labels: '{alertname="NodeNotReady"}', value: 1 }
           - { labels: '{alertname="ReplicaHalted"}', value: 1 }
 
+  - name: a broken link alerts, unless it is repaired at once
+    interval: 15s
+    input_series:
+      - series: 'antiphon_peer_spliced{instance="iad", peer="fra-n1", through="sha-n1"}'
+        values: "1x40"
+      - series: 'antiphon_peer_spliced{instance="fra", peer="iad-n1", through="sha-n1"}'
+        values: "1x5 stale"
+    promql_expr_test:
+      - expr: count by (alertname, peer) (ALERTS{alertstate="firing", alertname="LinkBroken"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="LinkBroken", peer="fra-n1"}', value: 1 }
+
   - name: the archive backlog is limited by both count and size
     interval: 15s
     input_series:

@@ -43,9 +43,12 @@ use node_admin::clock::ClusterClock;
 use node_admin::drill::DrillRegistry;
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, NodeAdminDeps};
-use platform::{Env, Listener};
+use platform::{ConnPurpose, Env, Listener};
 use ports::Group;
-use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile, RollbackGuard};
+use raft::{
+    Directory, GroupHandle, GroupSpec, Host, Member, PeerDialer, Profile, RollbackGuard,
+    SpliceHandler,
+};
 use requests::methods::MethodTable;
 use requests::metrics::RpcMetrics;
 use service_kit::{ServiceContext, Store, Vault};
@@ -292,6 +295,7 @@ fn services(
         control: control.state.clone(),
         group: control.group.clone(),
         forwarder: forwarder.clone(),
+        connected_edges: connected_edges.clone(),
         cells: cells.clone(),
         open_streams: Box::new(move || registry.count()),
         wal: storage.wal.clone(),
@@ -423,6 +427,11 @@ fn serve_peers(
     keys: Arc<ConnectedKeys>,
     cluster: &LocalCluster,
 ) -> Server {
+    let stop = keys.context.stop.clone();
+    let splices = |purpose| {
+        let dialer = PeerDialer { env: env.clone(), directory: control.directory.clone(), purpose };
+        SpliceHandler { dialer, stop: stop.clone() }.service()
+    };
     let forwards = ForwardHandler {
         peer_address: own_address(&keys.context, &advertised.peer),
         keys,
@@ -435,12 +444,16 @@ fn serve_peers(
     let callers = ListenerRole::Nodes {
         consensus: ServiceSet {
             metrics: None,
-            routes: Routes::new(control.host.service()).prepare(),
+            routes: Routes::new(control.host.service())
+                .add_service(splices(ConnPurpose::Consensus))
+                .prepare(),
             executor: env.raft.clone(),
         },
         forwarding: ServiceSet {
             metrics: None,
-            routes: Routes::new(forwards.service()).prepare(),
+            routes: Routes::new(forwards.service())
+                .add_service(splices(ConnPurpose::Forwarding))
+                .prepare(),
             executor: env.edge.clone(),
         },
     };

@@ -41,7 +41,7 @@ impl ConnectedKeys {
 
     /// Copies the key `id`, and the earlier ones that this node missed, from a member that has it.
     async fn fetch(&self, id: KeyId) -> io::Result<()> {
-        for node in self.forwarder.connected() {
+        for node in self.forwarder.paths().into_keys() {
             let theirs = self.keys_of(node).await;
             let Some(theirs) = theirs.filter(|theirs| theirs.export(id).is_some()) else {
                 continue;

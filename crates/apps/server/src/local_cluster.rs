@@ -68,6 +68,11 @@ impl ClusterView for LocalCluster {
         self.control.latest().abandoned_cells.keys().any(|abandoned| abandoned.0 == cell)
     }
 
+    fn presumed_leader(&self, cell: u32) -> Option<String> {
+        let leader = self.forwarder.presumed_leader(cell)?;
+        Some(self.control.latest().nodes.get(&leader)?.name.to_string())
+    }
+
     fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal> {
         let shards = ControlShardMap::new(self.control.clone());
         let cell = shards.cell_for_customer(account, customer)?;

@@ -1,4 +1,4 @@
-//! The directory of peer addresses and cluster membership.
+//! The directory of peer addresses, the paths that lead to them, and cluster membership.
 //!
 //! A new address takes effect with the next connection. Once the directory records that a node was
 //! removed, its traffic is rejected. Addresses are never stored in the Raft log. The node keeps the
@@ -11,6 +11,8 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::dial::PeerPath;
+
 /// Maps node IDs to peer addresses (`host:port`) and tracks cluster membership. Clones share the
 /// same data.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +21,8 @@ pub struct Directory {
     /// Addresses at which nodes were found to be running. They take precedence over `entries`,
     /// which cannot be updated while the control group has no quorum.
     discovered: Arc<RwLock<BTreeMap<u64, String>>>,
+    /// The path that is known to work, for each peer that has one.
+    paths: Arc<watch::Sender<BTreeMap<u64, PeerPath>>>,
     members: Arc<watch::Sender<Option<Members>>>,
     /// Canceled when a peer says that this node was removed.
     pub(crate) own_removal: CancellationToken,
@@ -96,6 +100,30 @@ impl Directory {
     pub fn address(&self, node: u64) -> Option<String> {
         let discovered = self.discovered.read().get(&node).cloned();
         discovered.or_else(|| self.entries.read().get(&node).cloned())
+    }
+
+    /// Records which path to `node` works, or that none is known to.
+    pub fn set_path(&self, node: u64, path: Option<PeerPath>) {
+        self.paths.send_if_modified(|paths| {
+            let before = match path {
+                Some(path) => paths.insert(node, path),
+                None => paths.remove(&node),
+            };
+            before != path
+        });
+    }
+
+    /// Returns the path for a new connection to `node`.
+    pub(crate) fn path(&self, node: u64) -> PeerPath {
+        self.paths.borrow().get(&node).copied().unwrap_or(PeerPath::Direct)
+    }
+
+    /// Waits until a path to `node` is known to work, and `is_wanted` accepts it.
+    pub(crate) async fn wait_for_path(&self, node: u64, is_wanted: impl Fn(PeerPath) -> bool) {
+        let mut paths = self.paths.subscribe();
+        let found = paths.wait_for(|paths| paths.get(&node).copied().is_some_and(&is_wanted));
+        // The wait cannot fail, because `self` holds the sender.
+        drop(found.await);
     }
 
     /// Sets the cluster membership. Until the first call, every node of the cluster is accepted.

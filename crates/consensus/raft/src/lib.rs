@@ -14,6 +14,7 @@ mod checkpoint;
 #[cfg(test)]
 mod cluster_test;
 mod commit_history;
+mod dial;
 mod directory;
 mod election_priority;
 mod erased;
@@ -51,6 +52,7 @@ mod transport;
 mod types;
 pub mod wire;
 
+pub use dial::{PeerDialer, PeerPath, SpliceHandler};
 pub use directory::{Directory, Members};
 pub use error::{MembershipError, StartError};
 pub use export::{ExportedState, import_state};

@@ -29,6 +29,7 @@ use ports::{CONTROL_GROUP, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use proto_internal::raft::v1 as pb;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use connect::endpoint;
 pub use connect::{http2_over, root_cause};
 pub use inbox::Inbox;
 pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};

@@ -1,9 +1,9 @@
 //! The leader balancer: transfers leadership of Raft groups that another node should lead.
 //!
 //! The balancer runs once a second and on every control state change, and transfers one group at a
-//! time. It never picks a voter that is unresponsive or lagging. A drained node keeps its
-//! leaderships until its clients have moved. The `topology` crate chooses the preferred leader, and
-//! the `server` crate handles shutdown.
+//! time. It never picks a voter that is unresponsive, lagging or poorly connected. A drained node
+//! keeps its leaderships until its clients have moved, and one that the others cannot call gives them
+//! up. The `topology` crate chooses the preferred leader, and the `server` crate handles shutdown.
 
 use std::time::Duration;
 
@@ -26,6 +26,9 @@ use crate::group_view::replica_fault;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a voter's status response.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long most voters may lack a forwarding connection to their leader. A connection ends after
+/// two seconds of silence, which makes ten in all. That is twice the time that a splice needs.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(8);
 
 /// Transfers leadership of the Raft groups that this node leads to the nodes that should lead them.
 pub struct LeaderBalancer {
@@ -118,9 +121,26 @@ impl LeaderBalancer {
             |near: &[NodeId]| recommended_transfer(state, self.node, home.as_ref(), near);
         let voters = group.status().voters.into_iter().map(NodeId);
         let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
+
+        if self.is_unreachable_for(&others) {
+            let eligible = eligible_voters(&self.forwarder, name, group).await;
+            let next = next_leader(state, home.as_ref(), &eligible)?;
+            tracing::warn!(group = name, "most voters cannot connect to this leader's peer port");
+            return Some(LeaderTransferAdvice::Immediate(next));
+        }
+
         // Query the voters only if one of them should take over.
         pick_target(&others)?;
         pick_target(&eligible_voters(&self.forwarder, name, group).await)
+    }
+
+    /// Returns true if most of a group's voters cannot forward calls to this node. Raft does not
+    /// notice that, because the leader dials its followers.
+    fn is_unreachable_for(&self, other_voters: &[NodeId]) -> bool {
+        let edges = &self.cells.shared.deps.connected_edges;
+        let gone =
+            other_voters.iter().filter(|voter| edges.is_gone_for(**voter, UNREACHABLE_AFTER));
+        gone.count() * 2 > other_voters.len() + 1
     }
 }
 
@@ -140,7 +160,7 @@ pub async fn transfer_to_successor(
 }
 
 /// Returns the followers that could take over leadership immediately: voters that are caught up,
-/// responsive, and able to store and apply entries.
+/// responsive, able to store and apply entries, and directly linked to this node and to a majority.
 ///
 /// Any other voter still votes, but would give up leadership again.
 pub(crate) async fn eligible_voters(
@@ -148,9 +168,16 @@ pub(crate) async fn eligible_voters(
     name: &str,
     group: &RunningGroup,
 ) -> Vec<NodeId> {
+    let voters = &group.status().voters;
     let requests = group.transfer_targets().await.into_iter().map(|node| async move {
         let node_status = forwarder.node_status(node, STATUS_TIMEOUT).await?;
-        replica_fault(&node_status, name).is_none().then_some(NodeId(node))
+        let is_reached =
+            |voter: &&u64| **voter == node || node_status.connected_nodes.contains(voter);
+        let reaches_majority = voters.iter().filter(is_reached).count() * 2 > voters.len();
+        let is_eligible = reaches_majority
+            && forwarder.is_directly_connected(node)
+            && replica_fault(&node_status, name).is_none();
+        is_eligible.then_some(NodeId(node))
     });
     join_all(requests).await.into_iter().flatten().collect()
 }

@@ -111,11 +111,12 @@ impl SiteMonitor {
 
     fn is_all_healthy(&self, state: &ControlState) -> bool {
         let all_up = state.member_sites().all(|(_, site)| site.state == SiteState::Up);
-        all_up && state.member_nodes().all(|(id, _)| self.can_reach(id))
+        let is_linked = |id: NodeId| id == self.node || self.forwarder.is_directly_connected(id.0);
+        all_up && state.member_nodes().all(|(id, _)| is_linked(id))
     }
 
-    /// Collects the set of reachable nodes from one node per site: this node for its own site, and
-    /// the first connected node for every other site.
+    /// Collects the set of directly reachable nodes from one node per site: this node for its own
+    /// site, and the first connected node for every other site.
     async fn reachability(&self, state: &ControlState) -> Reachability {
         let mut reporters: BTreeMap<&SiteId, NodeId> = BTreeMap::new();
         for (id, node) in state.member_nodes().filter(|(id, _)| self.can_reach(*id)) {
@@ -126,7 +127,7 @@ impl SiteMonitor {
         }
         let answers = reporters.into_iter().map(|(site, node)| async move {
             let hears = if node == self.node {
-                self.forwarder.connected()
+                self.forwarder.direct_peers()
             } else {
                 self.forwarder.node_status(node.0, REPORT_TIMEOUT).await?.connected_nodes
             };

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::mailbox;
@@ -20,6 +21,7 @@ use proto_internal::raft::v1::{
     ForwardCall, ForwardDiscard, ForwardRequest, ForwardResponse, ForwardStop,
     ForwardStreamRequest, ForwardWindow, ForwardWindowUpdate, forward_request, forward_response,
 };
+use raft::PeerPath;
 use requests::errors;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::codegen::Bytes;
@@ -78,10 +80,20 @@ pub(super) struct ForwardConn {
     last_call_id: AtomicU64,
     /// Signals the link's task to close the connection.
     pub(super) close_requested: Notify,
+    pub(super) path: PeerPath,
+    /// How long the exchange of hellos took.
+    pub(super) round_trip: Duration,
+    /// The nodes to which the peer was directly connected at its last heartbeat.
+    direct_peers: Mutex<Vec<u64>>,
 }
 
 impl ForwardConn {
-    pub(super) fn new(out: mpsc::Sender<ForwardRequest>, window: ForwardWindow) -> Arc<Self> {
+    pub(super) fn new(
+        out: mpsc::Sender<ForwardRequest>,
+        window: ForwardWindow,
+        path: PeerPath,
+        round_trip: Duration,
+    ) -> Arc<Self> {
         Arc::new(Self {
             out,
             window,
@@ -89,7 +101,20 @@ impl ForwardConn {
             events: StreamEventQueue::default(),
             last_call_id: AtomicU64::new(0),
             close_requested: Notify::new(),
+            path,
+            round_trip,
+            direct_peers: Mutex::default(),
         })
+    }
+
+    /// Returns true if the peer could splice a connection from this node to `node`.
+    pub(super) fn can_splice_to(&self, node: u64) -> bool {
+        self.path == PeerPath::Direct && self.direct_peers.lock().contains(&node)
+    }
+
+    /// Returns true if a unary call is waiting for its response.
+    pub(super) fn has_calls(&self) -> bool {
+        self.table.lock().values().any(|pending| matches!(pending, PendingCall::Call(_)))
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -174,6 +199,7 @@ impl ForwardConn {
                     reader.up_credit.grant(grant.messages);
                 }
             }
+            Some(Frame::Heartbeat(heartbeat)) => *self.direct_peers.lock() = heartbeat.direct_peers,
             Some(Frame::Hello(_)) | None => {}
         }
     }

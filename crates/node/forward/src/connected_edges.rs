@@ -1,7 +1,8 @@
 //! Tracks which edges have a forwarding connection to this node.
 //!
 //! One function, `is_server_fault`, decides whether a client's silence could be caused by an outage
-//! in the cluster. The `actors` crate acts on the result.
+//! in the cluster. The `actors` crate acts on the result. The leader balancer learns here that other
+//! nodes cannot reach this one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,8 +53,8 @@ impl EdgeState {
         Self { site: None, open_connections: 0, last_seen: Instant::now() }
     }
 
-    fn is_lost(&self) -> bool {
-        self.open_connections == 0 && self.last_seen.elapsed() >= SERVER_FAULT_AFTER
+    fn is_gone_for(&self, duration: Duration) -> bool {
+        self.open_connections == 0 && self.last_seen.elapsed() >= duration
     }
 }
 
@@ -77,15 +78,24 @@ impl ConnectedEdges {
     /// never connected, the time counts from the first call that asked about it.
     pub fn is_server_fault(&self, edge: &ClientEdge) -> bool {
         match edge {
-            ClientEdge::Node(node) => self.is_lost(*node),
+            ClientEdge::Node(node) => self.is_gone_for(*node, SERVER_FAULT_AFTER),
             ClientEdge::AnyOf(site) => self.is_site_lost(site),
         }
     }
 
-    fn is_lost(&self, node: NodeId) -> bool {
+    /// Returns the nodes that have a connection to this one.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        let edges = self.inner.edges.lock();
+        let connected = edges.iter().filter(|(_, state)| state.open_connections > 0);
+        connected.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns true if another node has had no connection to this one for `duration`. If it has
+    /// never connected, the time counts from the first call that asked about it.
+    pub fn is_gone_for(&self, node: NodeId, duration: Duration) -> bool {
         let mut edges = self.inner.edges.lock();
         node != self.inner.local.node
-            && edges.entry(node).or_insert_with(EdgeState::never_connected).is_lost()
+            && edges.entry(node).or_insert_with(EdgeState::never_connected).is_gone_for(duration)
     }
 
     fn is_site_lost(&self, site: &SiteId) -> bool {
@@ -95,7 +105,7 @@ impl ConnectedEdges {
         let edges = self.inner.edges.lock();
         let mut known = edges.values().filter(|state| state.site.as_ref() == Some(site)).peekable();
         if known.peek().is_some() {
-            return known.all(EdgeState::is_lost);
+            return known.all(|state| state.is_gone_for(SERVER_FAULT_AFTER));
         }
         drop(known);
         drop(edges);

@@ -91,12 +91,14 @@ impl Discovery {
         }
     }
 
-    /// Returns true if this node is connected to every member, and its own address is recorded.
+    /// Returns true if this node is directly connected to every member, and its own address is recorded.
     fn is_settled(&self, state: &ControlState) -> bool {
         let local = self.forwarder.local_node_id();
         let own = state.nodes.get(&local);
         own.is_some_and(|own| own.addresses.peer == (self.peer_address)())
-            && state.member_nodes().all(|(id, _)| id == local || self.forwarder.is_connected(id.0))
+            && state
+                .member_nodes()
+                .all(|(id, _)| id == local || self.forwarder.is_directly_connected(id.0))
     }
 
     /// Calls every known address, and then the further addresses that the responses name.
@@ -168,7 +170,7 @@ impl Discovery {
             let has_moved = *address == response.peer_address
                 && NodeId(peer) != self.forwarder.local_node_id()
                 && record.is_none_or(|record| record.removed_wall_ms.is_none())
-                && !self.forwarder.is_connected(peer)
+                && !self.forwarder.is_directly_connected(peer)
                 && at_current.is_none_or(|there| there.node_id != peer);
             if has_moved {
                 tracing::info!(peer, address, "found a peer at a new address");

@@ -22,7 +22,7 @@ use proto_internal::raft::v1::{
     SpoolRecord, SpoolResponse, VerifyReplicaRequest, forward_stream_request,
     forward_stream_response,
 };
-use raft::Directory;
+use raft::{Directory, PeerDialer, SpliceHandler};
 use requests::errors;
 use requests::methods::FILE_COPIES_METHOD;
 use tokio::sync::watch;
@@ -347,6 +347,12 @@ impl ForwardFixture {
             admin: Arc::new(StubNode(id)),
             keys: Arc::new(StubNode(id)),
         };
+        let dialer = PeerDialer {
+            env: self.env.clone(),
+            directory: self.directory.clone(),
+            purpose: platform::ConnPurpose::Forwarding,
+        };
+        let splices = SpliceHandler { dialer, stop: self.stop.token().clone() };
         let listening = self.env.network.listen("127.0.0.1:0".parse().unwrap());
         let listener = listening.await.unwrap();
         self.directory.set(id, listener.local_addr().unwrap().to_string());
@@ -358,7 +364,7 @@ impl ForwardFixture {
             },
             forwarding: ServiceSet {
                 metrics: None,
-                routes: Routes::new(forwards.service()),
+                routes: Routes::new(forwards.service()).add_service(splices.service()),
                 executor: self.env.edge.clone(),
             },
         };

@@ -4,17 +4,19 @@
 //! A call is retried only if it was definitely not executed and its deadline has not passed. A node
 //! that receives a forwarded call does not forward it to another leader.
 //!
-//! The `route` module tracks leaders. The `link` and `conn` modules maintain one multiplexed
-//! connection per peer, with `flow_control` for each stream. The `serve` and `session` modules are
-//! the receiving side, and `relay` routes through a third node when a link is down. The leader
-//! handlers in `cell-handlers` and `control-plane` execute the calls. The `discovery` module finds
-//! peers whose addresses have changed.
+//! The `route` module tracks leaders. The `link` module keeps a `connection` to each peer, through a
+//! third node if the direct link is down, and `conn` multiplexes it, with `flow_control` for each
+//! stream. The `serve` and `session` modules are the receiving side. The leader handlers in
+//! `cell-handlers` and `control-plane` execute the calls. The `discovery` module finds peers whose
+//! addresses have changed.
 
 mod conn;
 pub mod connected_edges;
+mod connection;
 pub mod discovery;
 mod flow_control;
 mod forwarded;
+mod heartbeat;
 pub mod link;
 mod node_rpc;
 mod relay;
@@ -34,7 +36,7 @@ mod forwarder_test;
 #[cfg(test)]
 mod members_test;
 #[cfg(test)]
-mod relay_test;
+mod splice_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,11 +45,11 @@ use std::time::Duration;
 use control_state::ControlStateWatch;
 use mutants::mutant;
 use parking_lot::{Mutex, RwLock};
-use platform::{Env, Opaque};
+use platform::{ConnPurpose, Env, Opaque};
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
-use raft::Directory;
+use raft::{Directory, PeerDialer, PeerPath};
 use requests::errors;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
@@ -57,7 +59,7 @@ use topology::state::CellRecord;
 use types::ids::{CellId, NodeId};
 
 use self::conn::{CallFailure, ForwardConn};
-use self::link::{LinkIdentity, PeerLink};
+use self::link::{LinkIdentity, LinkKind, LinkSpec, Links, PeerLink};
 use self::route::{LeaderRoutes, Route};
 
 /// Maximum time that a call can take.
@@ -98,9 +100,9 @@ struct ForwarderShared {
     stop: CancellationToken,
     routes: LeaderRoutes,
     handlers: RwLock<BTreeMap<u32, Arc<dyn LeaderClient>>>,
-    links: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
+    links: Arc<Links>,
     /// The second link to each peer with which this node has exchanged a file.
-    file_links: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
+    file_links: Links,
     /// The addresses of nodes that have called `Discover` and are not in the directory.
     unknown_callers: Mutex<BTreeSet<String>>,
 }
@@ -132,7 +134,7 @@ impl Forwarder {
             stop: deps.stop,
             routes,
             handlers: RwLock::default(),
-            links: Mutex::default(),
+            links: Arc::default(),
             file_links: Mutex::default(),
             unknown_callers: Mutex::default(),
         };
@@ -164,26 +166,33 @@ impl Forwarder {
         links.retain(|peer, _| peers.contains(peer));
         for peer in peers {
             if *peer != self.shared.identity.node_id && !links.contains_key(peer) {
-                links.insert(*peer, Arc::new(self.start_link(*peer)));
+                links.insert(*peer, Arc::new(self.start_link(*peer, LinkKind::Calls)));
             }
         }
     }
 
-    fn start_link(&self, peer: u64) -> PeerLink {
-        let shared = &self.shared;
-        let (identity, directory) = (shared.identity.clone(), shared.directory.clone());
-        PeerLink::start(&shared.env, identity, directory, peer, shared.stop.clone())
+    fn start_link(&self, peer: u64, kind: LinkKind) -> PeerLink {
+        let dialer = PeerDialer {
+            env: self.shared.env.clone(),
+            directory: self.shared.directory.clone(),
+            purpose: ConnPurpose::Forwarding,
+        };
+        let spec = LinkSpec {
+            dialer,
+            identity: self.shared.identity.clone(),
+            peer,
+            kind,
+            neighbors: Arc::downgrade(&self.shared.links),
+        };
+        PeerLink::start(spec, self.shared.stop.clone())
     }
 
-    fn link(&self, peer: u64) -> Arc<PeerLink> {
-        let mut links = self.shared.links.lock();
-        let link = links.entry(peer).or_insert_with(|| Arc::new(self.start_link(peer)));
-        Arc::clone(link)
-    }
-
-    fn file_link(&self, peer: u64) -> Arc<PeerLink> {
-        let mut links = self.shared.file_links.lock();
-        let link = links.entry(peer).or_insert_with(|| Arc::new(self.start_link(peer)));
+    fn link(&self, peer: u64, kind: LinkKind) -> Arc<PeerLink> {
+        let mut links = match kind {
+            LinkKind::Calls => self.shared.links.lock(),
+            LinkKind::Files => self.shared.file_links.lock(),
+        };
+        let link = links.entry(peer).or_insert_with(|| Arc::new(self.start_link(peer, kind)));
         Arc::clone(link)
     }
 
@@ -194,9 +203,14 @@ impl Forwarder {
         self.shared.file_links.lock().clear();
     }
 
-    /// Returns true if this node has a forwarding connection to `peer`.
+    /// Returns true if this node has a forwarding connection to `peer`, on either path.
     pub fn is_connected(&self, peer: u64) -> bool {
         self.open_conn(peer).is_some()
+    }
+
+    /// Returns true if this node's connection to `peer` depends on no third node.
+    pub fn is_directly_connected(&self, peer: u64) -> bool {
+        self.open_conn(peer).is_some_and(|conn| conn.path == PeerPath::Direct)
     }
 
     /// Returns true if this node learned of `peer` less than `within` ago and has never been
@@ -236,11 +250,26 @@ impl Forwarder {
             && cell.is_some_and(|cell| !self.reaches_majority(id, cell))
     }
 
-    /// Returns the IDs of the nodes that this node has a forwarding connection to.
-    pub fn connected(&self) -> Vec<u64> {
+    /// Returns the path to each node that this node has a forwarding connection to.
+    pub fn paths(&self) -> BTreeMap<u64, PeerPath> {
         let links = self.shared.links.lock();
-        let there = links.iter().filter(|(_, link)| link.conn().is_some());
-        there.map(|(peer, _)| *peer).collect()
+        links.iter().filter_map(|(peer, link)| Some((*peer, link.conn()?.path))).collect()
+    }
+
+    /// Returns the IDs of the nodes that this node is directly connected to.
+    pub fn direct_peers(&self) -> Vec<u64> {
+        let direct = self.paths().into_iter().filter(|(_, path)| *path == PeerPath::Direct);
+        direct.map(|(peer, _)| peer).collect()
+    }
+
+    /// Returns the node to which the next call for `group` would go. That is its leader, unless the
+    /// leader has changed since the last call, or is unknown.
+    pub fn presumed_leader(&self, group: u32) -> Option<NodeId> {
+        match self.shared.routes.find(group) {
+            Route::Local => Some(self.local_node_id()),
+            Route::Peer(peer) => Some(NodeId(peer)),
+            Route::Unknown => None,
+        }
     }
 
     fn local_node_id(&self) -> NodeId {
@@ -282,7 +311,22 @@ impl Forwarder {
         if peer == self.shared.identity.node_id {
             return None;
         }
-        self.link(peer).wait_for_conn(deadline).await
+        self.link(peer, LinkKind::Calls).wait_for_conn(deadline).await
+    }
+
+    /// Returns the connection to a peer that may lead `group`. Waits briefly for a pending one, but
+    /// not past `deadline`. Fails with `NOT_LEADER`, so that the next attempt tries another member.
+    async fn conn_to_leader(
+        &self,
+        group: u32,
+        peer: u64,
+        deadline: Instant,
+    ) -> Result<Arc<ForwardConn>, Refusal> {
+        let conn = self.wait_for_conn(peer, deadline.min(Instant::now() + RETRY_DELAY)).await;
+        conn.ok_or_else(|| {
+            self.shared.routes.mark_failed(group, peer);
+            errors::not_leader(None)
+        })
     }
 
     async fn try_call(&self, route: Route, call: &ForwardCall, deadline: Instant) -> CallResult {
@@ -299,19 +343,18 @@ impl Forwarder {
             Route::Peer(peer) => peer,
             Route::Unknown => return Err(errors::forming("the group")),
         };
-        let path = self.path_to(call.group, peer, deadline).await?;
+        let conn = self.conn_to_leader(call.group, peer, deadline).await?;
         let call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
-            relay_to: path.onward_to,
             ..call.clone()
         };
         let (group, reads) = (call.group, call.read_only);
         let answered = tokio::select! {
             biased;
-            answered = timeout_at(deadline, path.conn.call(call)) => answered,
+            answered = timeout_at(deadline, conn.call(call)) => answered,
             () = self.leader_replaced(group, peer) => Ok(Err(CallFailure::Broken)),
         };
-        path.observe(as_answer(answered, reads))
+        as_answer(answered, reads)
     }
 
     /// Resolves once a node other than `peer` has led the group for so long that no response from
@@ -349,9 +392,8 @@ impl Forwarder {
         first: &ForwardStreamRequest,
         deadline: Instant,
     ) -> Result<OpenedStream, Refusal> {
-        let path = self.path_to(first.group, peer, deadline).await?;
-        let opening =
-            path.conn.open(ForwardStreamRequest { relay_to: path.onward_to, ..first.clone() });
+        let conn = self.conn_to_leader(first.group, peer, deadline).await?;
+        let opening = conn.open(first.clone());
         let opened = tokio::select! {
             biased;
             opened = timeout_at(deadline, opening) => {
@@ -359,7 +401,7 @@ impl Forwarder {
             }
             () = self.leader_replaced(first.group, peer) => Err(errors::not_leader(None)),
         };
-        Ok(path.wrap_stream(path.observe(opened)?.into_opened()))
+        Ok(opened?.into_opened())
     }
 
     /// Returns true if the client requested a cell that does not exist.

@@ -1,34 +1,29 @@
-//! Maintains a persistent forwarding connection from this node's edge to one peer.
+//! Maintains a persistent forwarding connection from this node's edge to one peer, and chooses the
+//! path that all connections to that peer take.
 //!
-//! The link reconnects with jittered backoff until it is dropped or the node stops. It carries no
-//! traffic until both sides have identified themselves in the handshake.
+//! The link keeps dialing the peer directly. Meanwhile, it asks for a splice at a third node whose
+//! heartbeats say that it reaches the peer. A dead peer is on no such list, so it costs no splices.
 //!
-//! See `conn` for multiplexing and `serve` for the server side.
+//! Invariant: a connection that works is closed only to return to a direct link that works. See
+//! `connection` for the handshake, and `raft::PeerDialer` for the splice.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use hyper_util::rt::TokioIo;
-use platform::{BoxConn, ConnPurpose, Env, Network};
-use proto_internal::raft::v1::{
-    ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, forward_request, forward_response,
-};
-use raft::{Directory, root_cause};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tokio_stream::wrappers::ReceiverStream;
+use parking_lot::Mutex;
+use platform::{ConnPurpose, Network};
+use raft::{FailureLog, PeerDialer, PeerPath};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Status, Streaming};
 
 use super::conn::ForwardConn;
-use super::flow_control::WINDOW;
-use super::relay::RelayState;
+use super::connection::Connection;
 
-/// Capacity of the connection's send queue, in frames. Senders wait when it is full.
-const OUT_FRAMES_MAX: usize = 4_096;
 /// Maximum frame size: the largest API response, and room for its envelope.
 pub const FRAME_BYTES_MAX: usize = requests::limits::SEND_BYTES_MAX + 1024 * 1024;
 /// HTTP/2 flow-control window of a connection, sized for a busy edge at a round-trip time of 250
@@ -40,16 +35,15 @@ const _: () = {
     assert!(WINDOW_BYTES <= listener::PEER_WINDOW_BYTES);
     assert!(drain_time.as_millis() <= listener::PEER_PING_TIMEOUT.as_millis());
 };
-/// Interval between the empty frames of [`send_heartbeats`].
-const HEARTBEAT_INTERVAL: Duration =
-    Duration::from_millis(ports::KEEPALIVE_INTERVAL.as_millis() as u64 / 2);
-/// Timeout for each of dialing, the TLS handshake and the exchange of hellos. Each takes one round
-/// trip of up to 250 ms, or another after packet loss.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Initial reconnect backoff, measured from the start of the failed attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// Maximum reconnect backoff. It is short so that a restarted peer is found quickly.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The time between choosing a third node and asking it. It covers the longest backoff with its
+/// jitter, so a peer that has just restarted is first reached directly.
+const SPLICE_DELAY: Duration = BACKOFF_MAX.saturating_mul(2);
+/// How long a direct link that has failed must work before connections return to it.
+pub const PROBATION: Duration = Duration::from_secs(60);
 
 /// The identity that this node presents in the handshake.
 #[derive(Debug, Clone)]
@@ -62,35 +56,41 @@ pub struct LinkIdentity {
     pub keyring: keyring::Keyring,
 }
 
+/// A node's links, by peer ID.
+pub(super) type Links = Mutex<BTreeMap<u64, Arc<PeerLink>>>;
+
+/// What a link carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LinkKind {
+    /// Calls and streams. Every peer has such a link, and Raft follows its path.
+    Calls,
+    /// Copies of files.
+    Files,
+}
+
+/// What a link is started with.
+pub(super) struct LinkSpec {
+    pub(super) dialer: PeerDialer,
+    pub(super) identity: LinkIdentity,
+    pub(super) peer: u64,
+    pub(super) kind: LinkKind,
+    /// The links for calls, among whose peers this link looks for a third node.
+    pub(super) neighbors: Weak<Links>,
+}
+
 /// Handle to the task that keeps one peer connected.
 pub(super) struct PeerLink {
     state: watch::Receiver<Option<Arc<ForwardConn>>>,
-    /// The third node through which to relay traffic while the peer is disconnected.
-    pub(super) relay: Arc<RelayState>,
     started: Instant,
     has_connected: Arc<AtomicBool>,
 }
 
 impl PeerLink {
-    pub(super) fn start(
-        env: &Env,
-        identity: LinkIdentity,
-        directory: Directory,
-        peer: u64,
-        stop: CancellationToken,
-    ) -> Self {
+    pub(super) fn start(spec: LinkSpec, stop: CancellationToken) -> Self {
         let (state_tx, state) = watch::channel(None);
-        let relay = Arc::<RelayState>::default();
         let has_connected = Arc::<AtomicBool>::default();
-        let task = LinkTask {
-            env: env.clone(),
-            identity,
-            directory,
-            peer,
-            state_tx,
-            relay: relay.clone(),
-            has_connected: has_connected.clone(),
-        };
+        let executor = spec.dialer.env.edge.clone();
+        let task = LinkTask { spec, state_tx, has_connected: has_connected.clone() };
         let keep = async move {
             tokio::select! {
                 biased;
@@ -99,12 +99,10 @@ impl PeerLink {
                 () = task.state_tx.closed() => {}
                 () = task.maintain() => {}
             }
-            if let Some(conn) = task.state_tx.send_replace(None) {
-                conn.fail_all();
-            }
+            task.publish(None);
         };
-        env.edge.spawn("forward link", keep).detach();
-        Self { state, relay, started: Instant::now(), has_connected }
+        executor.spawn("forward link", keep).detach();
+        Self { state, started: Instant::now(), has_connected }
     }
 
     /// Returns true if the link is younger than `within` and has never been connected.
@@ -122,168 +120,152 @@ impl PeerLink {
         if let Some(conn) = self.conn() {
             return Some(conn);
         }
-        let mut state = self.state();
+        let mut state = self.state.clone();
         let up = state.wait_for(|conn| conn.as_ref().is_some_and(|conn| !conn.is_closed()));
         let found = timeout_at(deadline, up).await.ok()?.ok()?;
         found.clone()
     }
-
-    /// Subscribes to changes of the connection state.
-    pub(super) fn state(&self) -> watch::Receiver<Option<Arc<ForwardConn>>> {
-        self.state.clone()
-    }
 }
 
 struct LinkTask {
-    env: Env,
-    identity: LinkIdentity,
-    directory: Directory,
-    peer: u64,
+    spec: LinkSpec,
     state_tx: watch::Sender<Option<Arc<ForwardConn>>>,
-    relay: Arc<RelayState>,
     has_connected: Arc<AtomicBool>,
-}
-
-struct EstablishedConn {
-    out: mpsc::Sender<ForwardRequest>,
-    incoming: Streaming<ForwardResponse>,
-    /// The peer's receive window for each stream.
-    window: ForwardWindow,
 }
 
 impl LinkTask {
     async fn maintain(&self) {
-        let mut backoff = BACKOFF_MIN;
-        let mut failures = raft::FailureLog::default();
+        let mut third_at_loss = None;
         loop {
             let began = Instant::now();
-            match self.open().await {
-                Ok(opened) => {
-                    backoff = BACKOFF_MIN;
-                    failures.connected();
-                    self.serve(opened).await;
+            let connection = tokio::select! {
+                biased;
+                direct = self.connect_directly() => Some(direct),
+                (spliced, probation) = self.connect_spliced(third_at_loss) => {
+                    self.use_splice(spliced, probation).await
                 }
-                Err(reason) if failures.should_report(&reason) => {
-                    let peer = self.peer;
-                    tracing::warn!(peer, reason, "forwarding connection to a peer is down");
-                }
-                Err(_) => {}
+            };
+            if let Some(direct) = connection {
+                self.publish(Some(&direct));
+                direct.closed().await;
             }
-            // Measure from the start of the attempt. A timeout has already taken longer than the
-            // backoff, and the peer may be back at any moment.
-            sleep_until(began + self.env.random.jitter(backoff, 0.5)).await;
+            self.publish(None);
+            third_at_loss = self.third_node(0);
+            // A peer that closes every connection at once must not be dialed in a tight loop.
+            sleep_until(began + BACKOFF_MIN).await;
+        }
+    }
+
+    /// Dials the peer until it answers.
+    async fn connect_directly(&self) -> Connection {
+        let mut backoff = BACKOFF_MIN;
+        let mut failures = FailureLog::default();
+        if self.has_connected.load(Ordering::Acquire) {
+            failures.connected();
+        }
+        loop {
+            let began = Instant::now();
+            match self.open(PeerPath::Direct, &mut failures).await {
+                Some(connection) => return connection,
+                // Measure from the start of the attempt. A timeout has already taken longer than
+                // the backoff, and the peer may be back at any moment.
+                None => sleep_until(began + self.spec.dialer.env.random.jitter(backoff, 0.5)).await,
+            }
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    async fn open(&self) -> Result<EstablishedConn, String> {
-        let address = self.directory.address(self.peer).ok_or("the peer's address is unknown")?;
-        let dialing =
-            ConnPurpose::Forwarding.dial_with_retry(&*self.env.network, &address, DIAL_TIMEOUT);
-        let conn = dialing.await.map_err(|error| error.to_string())?;
-        // Each step has a fresh timeout. A busy peer delays every one of them, and starting over
-        // would only add to its work.
-        let securing = platform::secure_dialed(&*self.env.network, conn, Some(self.peer));
-        let secured = timeout(DIAL_TIMEOUT, securing).await;
-        let secured = secured.map_err(|_| "the TLS handshake timed out")?;
-        let conn = secured.map_err(|error| error.to_string())?;
-        let handshake_result = timeout(DIAL_TIMEOUT, self.handshake(conn)).await;
-        handshake_result.unwrap_or_else(|_| Err("the handshake timed out".to_owned()))
-    }
+    /// Asks third nodes for a splice until one succeeds. Also returns how long the direct link must
+    /// then work before it is used.
+    async fn connect_spliced(&self, third_at_loss: Option<u64>) -> (Connection, Duration) {
+        let mut failures = FailureLog::default();
 
-    async fn handshake(&self, conn: BoxConn) -> Result<EstablishedConn, String> {
-        let conn = listener::fail_on_silence(conn);
-        let settings = endpoint().keep_alive_timeout(listener::PEER_PING_TIMEOUT);
-        let channel =
-            raft::http2_over(&settings, conn).await.map_err(|error| root_cause(&error))?;
-        let mut client = ForwardServiceClient::new(channel)
-            .max_decoding_message_size(FRAME_BYTES_MAX)
-            .max_encoding_message_size(FRAME_BYTES_MAX);
-        let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
-        out.try_send(self.hello()).map_err(|error| error.to_string())?;
-        let answered = client.forward(ReceiverStream::new(frames)).await;
-        let mut incoming = answered.map_err(|status| status.message().to_owned())?.into_inner();
-        let first = incoming.message().await.map_err(|status| status.message().to_owned())?;
-        match first.and_then(|response| response.frame) {
-            Some(forward_response::Frame::Hello(hello))
-                if hello.from_node == self.peer && hello.cluster_id == self.identity.cluster_id =>
-            {
-                let window = hello.window;
-                let window = window.ok_or("the peer's handshake has no flow-control window")?;
-                // A node that was away must refuse retired tokens before it can forward a call.
-                self.identity.keyring.retire_before(hello.oldest_accepted_key);
-                Ok(EstablishedConn { out, incoming, window })
+        // If the peer answers right after the loss of a connection, the link was at fault.
+        if let Some(third) = third_at_loss
+            && let Some(spliced) = self.open(PeerPath::Through(third), &mut failures).await
+        {
+            return (spliced, PROBATION);
+        }
+
+        // The peer may have been away, and a third node may only have found it sooner.
+        let mut attempts = 0;
+        loop {
+            let third = self.third_node(attempts);
+            sleep(SPLICE_DELAY).await;
+            let Some(third) = third else { continue };
+            if let Some(spliced) = self.open(PeerPath::Through(third), &mut failures).await {
+                return (spliced, Duration::ZERO);
             }
-            Some(forward_response::Frame::Hello(hello)) => Err(format!(
-                "the peer identified itself as node {} of cluster {}",
-                hello.from_node, hello.cluster_id
-            )),
-            _ => Err("the peer did not send a handshake".to_owned()),
+            attempts += 1;
         }
     }
 
-    fn hello(&self) -> ForwardRequest {
-        let hello = ForwardHello {
-            cluster_id: self.identity.cluster_id.clone(),
-            from_node: self.identity.node_id,
-            to_node: self.peer,
-            window: Some(WINDOW),
-            oldest_accepted_key: self.identity.keyring.oldest_accepted(),
-        };
-        ForwardRequest { call: 0, frame: Some(forward_request::Frame::Hello(hello)) }
-    }
-
-    /// Publishes the connection and dispatches its responses until it closes.
-    async fn serve(&self, opened: EstablishedConn) {
-        let conn = ForwardConn::new(opened.out, opened.window);
-        self.state_tx.send_replace(Some(Arc::clone(&conn)));
-        self.has_connected.store(true, Ordering::Release);
-        self.relay.forget();
-        tokio::select! {
-            biased;
-            () = conn.close_requested.notified() => {}
-            received = receive(&conn, opened.incoming) => {
-                if let Err(status) = received {
-                    let reason = root_cause(&status);
-                    tracing::info!(peer = self.peer, reason, "forwarding connection to a peer broke");
+    /// Uses a spliced connection until it closes, or a direct one has worked for `probation`. Returns
+    /// the direct connection, if there is one by then.
+    async fn use_splice(&self, spliced: Connection, probation: Duration) -> Option<Connection> {
+        let (peer, path) = (self.spec.peer, spliced.conn.path);
+        tracing::warn!(peer, %path, "the direct link to a peer is down, so connections are spliced");
+        self.publish(Some(&spliced));
+        loop {
+            let direct = tokio::select! {
+                biased;
+                () = spliced.closed() => return None,
+                direct = self.connect_directly() => direct,
+            };
+            tokio::select! {
+                biased;
+                () = direct.closed() => {
+                    sleep(BACKOFF_MIN).await;
+                    continue;
                 }
+                () = spliced.closed() => {}
+                () = sleep(probation) => {}
             }
-            () = conn.send_events() => {}
-            () = send_heartbeats(&conn.out, &self.env.timer_clock) => {}
+            tracing::info!(peer, "connections return to the direct link to a peer");
+            self.spec.dialer.env.edge.spawn("forward link", spliced.retire()).detach();
+            return Some(direct);
         }
-        self.state_tx.send_replace(None);
-        conn.fail_all();
     }
-}
 
-async fn receive(
-    conn: &ForwardConn,
-    mut incoming: Streaming<ForwardResponse>,
-) -> Result<(), Status> {
-    while let Some(response) = incoming.message().await? {
-        conn.deliver(response);
-    }
-    Ok(())
-}
-
-/// Sends empty frames until the connection closes, so that the peer has no need to ping this node.
-///
-/// A peer sends a keepalive ping when it receives no data. If it is sending a large frame over a
-/// slow link, the ping waits behind that frame, and this node would seem silent.
-pub(super) async fn send_heartbeats<Frame: Default>(
-    out: &mpsc::Sender<Frame>,
-    clock: &platform::TimerClock,
-) {
-    loop {
-        clock.wait_for_poll(HEARTBEAT_INTERVAL).await;
-        if out.send(Frame::default()).await.is_err() {
-            return;
+    async fn open(&self, path: PeerPath, failures: &mut FailureLog) -> Option<Connection> {
+        let LinkSpec { dialer, identity, peer, .. } = &self.spec;
+        let opened = Connection::open(dialer, identity, *peer, path).await;
+        if let Err(reason) = &opened
+            && failures.should_report(reason)
+        {
+            tracing::warn!(peer, %path, reason, "forwarding connection to a peer is down");
         }
+        opened.ok()
+    }
+
+    /// Returns a node that reaches the peer: the nearest one, or the next after each failed attempt.
+    fn third_node(&self, failed_attempts: usize) -> Option<u64> {
+        let neighbors = self.spec.neighbors.upgrade()?;
+        let mut candidates = Vec::new();
+        for (node, link) in neighbors.lock().iter() {
+            if let Some(conn) = link.conn().filter(|conn| conn.can_splice_to(self.spec.peer)) {
+                candidates.push((conn.round_trip, *node));
+            }
+        }
+        candidates.sort_unstable();
+        let chosen = failed_attempts.checked_rem(candidates.len())?;
+        Some(candidates[chosen].1)
+    }
+
+    /// Makes new calls use `connection`, and new Raft connections its path.
+    fn publish(&self, connection: Option<&Connection>) {
+        let conn = connection.map(|connection| connection.conn.clone());
+        if self.spec.kind == LinkKind::Calls {
+            let path = conn.as_ref().map(|conn| conn.path);
+            self.spec.dialer.directory.set_path(self.spec.peer, path);
+        }
+        self.has_connected.fetch_or(conn.is_some(), Ordering::AcqRel);
+        self.state_tx.send_replace(conn);
     }
 }
 
 /// Returns the HTTP/2 settings for forwarding connections.
-fn endpoint() -> Endpoint {
+pub(super) fn endpoint() -> Endpoint {
     Endpoint::from_static("http://peer")
         .http2_keep_alive_interval(ports::KEEPALIVE_INTERVAL)
         .keep_alive_timeout(ports::KEEPALIVE_TIMEOUT)
@@ -332,8 +314,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use platform::memory::MemoryNetwork;
-    use platform::{Listener, PeerIdentity, PeerSecurity};
-    use tokio::time::sleep;
+    use platform::{BoxConn, Env, Listener, PeerIdentity, PeerSecurity};
 
     use super::*;
     use crate::forwarder_test::ForwardFixture;

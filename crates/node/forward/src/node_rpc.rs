@@ -1,8 +1,7 @@
 //! RPCs to a specific node, regardless of which groups it leads.
 //!
-//! Each request is sent once over the direct connection, with no retry or relay, and has an
-//! explicit timeout. Forwarding to a group's leader is in the parent module, and the handlers are
-//! in `serve`.
+//! Each request is sent once, and has an explicit timeout. Forwarding to a group's leader is in the
+//! parent module, and the handlers are in `serve`.
 
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use requests::{StatsDetail, errors};
 use tokio::time::{Instant, timeout_at};
 
 use super::conn::CallFailure;
+use super::link::LinkKind;
 use super::{Forwarder, NODE_CONN_WAIT, attach_trace, millis, timeout_refusal};
 
 impl Forwarder {
@@ -66,7 +66,8 @@ impl Forwarder {
         if call.method.ends_with(FILE_COPIES_METHOD) {
             // If the link for files is slow to connect, the call still has time for the other one.
             let connected_by = Instant::now() + NODE_CONN_WAIT.min(within / 4);
-            conn = self.file_link(node).wait_for_conn(connected_by).await.unwrap_or(conn);
+            conn =
+                self.link(node, LinkKind::Files).wait_for_conn(connected_by).await.unwrap_or(conn);
         }
         let mut call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),

@@ -20,11 +20,11 @@ use proto_api::rpc::{decode_response, encode};
 use proto_api::v1::{RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
     DiscoverRequest, DiscoverResponse, FetchKeysRequest, FetchKeysResponse, ForwardCall,
-    ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest, JoinResponse,
-    NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
-    ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse, SpoolRecord, SpoolResponse,
-    StoreKeyRequest, StoreKeyResponse, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse,
-    forward_request, forward_response,
+    ForwardHeartbeat, ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest,
+    JoinResponse, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest,
+    ReplicaHashesRequest, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
+    SpoolRecord, SpoolResponse, StoreKeyRequest, StoreKeyResponse, VerifyReplicaRequest,
+    WatchDrillRequest, WatchDrillResponse, forward_request, forward_response,
 };
 use requests::methods::Handlers;
 use requests::{StatsDetail, errors};
@@ -37,7 +37,8 @@ use types::ids::NodeId;
 
 use super::connected_edges::{ConnectedEdges, EdgeLocation};
 use super::flow_control::WINDOW;
-use super::link::{FRAME_BYTES_MAX, send_heartbeats};
+use super::heartbeat::{PADDING, send_heartbeats};
+use super::link::FRAME_BYTES_MAX;
 use super::session::ForwardSession;
 use super::{Forwarder, millis, timeout_refusal};
 
@@ -202,6 +203,7 @@ impl ForwardHandler {
             to_node: 0,
             window: Some(WINDOW),
             oldest_accepted_key: identity.keyring.oldest_accepted(),
+            padding: PADDING,
         };
         ForwardResponse { call: 0, frame: Some(forward_response::Frame::Hello(hello)), seen: None }
     }
@@ -233,6 +235,8 @@ impl ForwardService for ForwardHandler {
         let executor = self.forwarder.shared.env.edge.clone();
         let stop = self.forwarder.shared.stop.clone();
         let clock = self.forwarder.shared.env.timer_clock.clone();
+        let forwarder = self.forwarder.clone();
+        let frame = move |heartbeat| heartbeat_frame(&forwarder, heartbeat);
         executor
             .spawn("forward session", async move {
                 tokio::select! {
@@ -241,7 +245,7 @@ impl ForwardService for ForwardHandler {
                     () = removed(control, edge) => {}
                     () = session.receive_frames(incoming) => {}
                     () = session.send_grants() => {}
-                    () = send_heartbeats(&out, &clock) => {}
+                    () = send_heartbeats(&out, &clock, frame) => {}
                 }
                 session.end();
             })
@@ -312,6 +316,13 @@ impl ForwardService for ForwardHandler {
             .ok_or_else(|| Status::unavailable("this node's log is not accepting writes"))?;
         Ok(Response::new(response))
     }
+}
+
+/// Adds the nodes to which this one can splice the edge's connections.
+fn heartbeat_frame(forwarder: &Forwarder, heartbeat: ForwardHeartbeat) -> ForwardResponse {
+    let heartbeat = ForwardHeartbeat { direct_peers: forwarder.direct_peers(), ..heartbeat };
+    let frame = Some(forward_response::Frame::Heartbeat(heartbeat));
+    ForwardResponse { call: 0, frame, seen: None }
 }
 
 /// Refuses a request whose TLS connection is not from a member.

@@ -219,7 +219,7 @@ impl ForwardSession {
                 self.down_credit(call)?.close();
                 None
             }
-            Frame::Hello(_) => None,
+            Frame::Hello(_) | Frame::Heartbeat(_) => None,
         }
     }
 

@@ -75,14 +75,7 @@ impl Spool {
         let first = messages.first();
         let cell = first.and_then(|(_, spooled)| self.cell_of(spooled));
         // If the message has no valid cell, try it anyway so that it gets refused.
-        cell.is_none_or(|cell| self.has_path_to(cell))
-    }
-
-    /// Returns true if delivery to a cell is worth attempting, either directly or through a relay.
-    /// A relay path to the leader does not imply a quorum, so new messages are still spooled if
-    /// they cannot be delivered.
-    pub(super) fn has_path_to(&self, cell: CellId) -> bool {
-        self.0.quorum_probe.reaches_cell_quorum(cell) || self.0.forwarder.is_relayed(cell.0)
+        cell.is_none_or(|cell| self.0.quorum_probe.reaches_cell_quorum(cell))
     }
 
     fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {

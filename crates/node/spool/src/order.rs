@@ -46,7 +46,7 @@ impl Spool {
         let Some((account, customer)) = sender else {
             return true;
         };
-        let within = if self.has_path_to(CellId(call.group)) {
+        let within = if self.0.quorum_probe.reaches_cell_quorum(CellId(call.group)) {
             call_timeout(call) / 2
         } else {
             LEADER_ATTEMPT_TIMEOUT.min(call_timeout(call) / 2)

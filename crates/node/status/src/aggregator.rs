@@ -55,6 +55,8 @@ pub struct StatusAggregator {
 struct PeerReport {
     node_status: NodeStatusResponse,
     round_trip: Duration,
+    /// False if the request took a detour through a third node.
+    is_direct: bool,
     clock: PeerClock,
     clock_offset_ms: i64,
 }
@@ -116,6 +118,7 @@ impl ClusterAdmin for StatusAggregator {
         for group in &mut status.groups {
             super::replica_reports::merge(group, &responses);
         }
+        status.problems.extend(super::links::problems(&status.nodes, &responses));
         super::copies::describe(&control, &mut status);
         super::copying::describe(&control, &mut status);
         super::decommission::describe_retirement(&control, &mut status);
@@ -155,11 +158,11 @@ fn abandoned_cell_view(gone: &topology::abandon::AbandonedCell) -> AbandonedCell
 }
 
 impl PeerReport {
-    /// Returns the peer and the round-trip time to it.
+    /// Returns the peer and the round-trip time of the direct link to it.
     fn rtt_sample(&self) -> Option<(Peer, Duration)> {
         let node = self.node_status.node.as_ref()?;
         let site = SiteId::new(&node.site).ok()?;
-        Some(((site, node.node.clone()), self.round_trip))
+        self.is_direct.then(|| ((site, node.node.clone()), self.round_trip))
     }
 
     /// Returns the peer's site and the round-trip times that it measured to other sites.
@@ -218,6 +221,7 @@ impl StatusAggregator {
         Some(PeerReport {
             node_status,
             round_trip,
+            is_direct: self.node_status.forwarder.is_directly_connected(peer),
             clock: self.node_status.clock.read_peer(then),
             clock_offset_ms: clock_offset(estimate_ms, round_trip),
         })

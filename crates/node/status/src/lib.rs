@@ -17,6 +17,7 @@ mod diagnostics;
 mod fault_tolerance;
 mod identity_conflicts;
 mod journal;
+mod links;
 mod liveness;
 pub mod metrics;
 mod quotas;
@@ -32,6 +33,7 @@ mod verify_cell;
 #[cfg(test)]
 mod status_test;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +42,7 @@ use cells::group_view::{add_halt, group_view};
 use control_plane::observations::PeerObservations;
 use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
 use forward::Forwarder;
+use forward::connected_edges::ConnectedEdges;
 use forward::serve::NodeStatusSource;
 use node_admin::clock::ClusterClock;
 use node_admin::drill::DrillRegistry;
@@ -50,7 +53,7 @@ use proto_internal::raft::v1::{
     ForwardCall, NodeStatusResponse, ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
     SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillResponse,
 };
-use raft::{GroupHandle, RollbackGuard};
+use raft::{GroupHandle, PeerPath, RollbackGuard};
 use requests::{StatsDetail, errors};
 use spool::Spool;
 use storage::{Wal, WalHealth};
@@ -80,6 +83,8 @@ pub struct NodeStatus {
     pub group: GroupHandle<ControlMachine>,
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
+    /// The forwarding connections that other nodes have to this one.
+    pub connected_edges: ConnectedEdges,
     /// The cell replicas on this node.
     pub cells: CellHost,
     /// Returns the number of client streams that are open on this node.
@@ -135,7 +140,9 @@ impl NodeStatusSource for NodeStatus {
             node: Some(node),
             groups,
             wall_ms: self.clock.machine_ms(),
-            connected_nodes: self.forwarder.connected(),
+            connected_nodes: self.forwarder.direct_peers(),
+            spliced_nodes: self.spliced_nodes(),
+            calling_nodes: self.connected_edges.nodes().iter().map(|node| node.0).collect(),
             site_rtts: self.observations.site_rtts_to_wire(),
             stalled: self.stalled(),
             disk_full: matches!(*self.wal.health().borrow(), WalHealth::NoSpace { .. }),
@@ -188,13 +195,22 @@ impl NodeStatusSource for NodeStatus {
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse> {
         let is_healthy = *self.wal.health().borrow() == WalHealth::Healthy;
         is_healthy.then(|| WatchDrillResponse {
-            connected_nodes: self.forwarder.connected(),
+            connected_nodes: self.forwarder.direct_peers(),
             ended_by: self.drills.ended_by(site, ran).unwrap_or_default(),
         })
     }
 }
 
 impl NodeStatus {
+    /// Returns the peers that this node reaches only through a third node, each with that node.
+    fn spliced_nodes(&self) -> BTreeMap<u64, u64> {
+        let third_node = |(peer, path)| match path {
+            PeerPath::Through(third) => Some((peer, third)),
+            PeerPath::Direct => None,
+        };
+        self.forwarder.paths().into_iter().filter_map(third_node).collect()
+    }
+
     /// Returns the names of the groups whose local replica cannot use its files.
     fn stalled(&self) -> Vec<String> {
         let is_stalled = |group: &raft::RunningGroup| {

@@ -112,6 +112,12 @@ const IDENTITY_CONFLICT: MetricDesc = MetricDesc {
      is rolled_back, diverged or duplicate_process.",
     labels: &["peer", "kind"],
 };
+const PEER_SPLICED: MetricDesc = MetricDesc {
+    name: "antiphon_peer_spliced",
+    kind: MetricKind::Gauge,
+    help: "1 while this node reaches the peer only through a third node, otherwise absent.",
+    labels: &["peer", "through"],
+};
 const SPOOL_MESSAGES: MetricDesc = MetricDesc {
     name: "antiphon_spool_messages",
     kind: MetricKind::Gauge,
@@ -223,6 +229,7 @@ pub fn table() -> Vec<MetricDesc> {
         COPY_BEHIND,
         LOG_FAILED,
         IDENTITY_CONFLICT,
+        PEER_SPLICED,
         SPOOL_MESSAGES,
         PROBLEM,
         QUOTA_USED,
@@ -356,6 +363,7 @@ impl MetricsCollector {
         write_site_states(&mut page, declared, isolated);
         self.write_storage(&mut page);
         self.write_identity_conflicts(&mut page);
+        self.write_splices(&mut page);
         page.single(&requests::metrics::OPEN_STREAMS, (self.status.open_streams)());
         self.write_raft_groups(&mut page);
         self.write_actors(&mut page);
@@ -408,6 +416,15 @@ impl MetricsCollector {
             if let Some(peer) = control.nodes.get(&NodeId(peer)) {
                 samples.sample(&[peer.name.as_str(), kind], 1);
             }
+        }
+    }
+
+    fn write_splices(&self, page: &mut MetricsPage) {
+        let control = self.status.control.latest();
+        let mut samples = page.metric(&PEER_SPLICED);
+        for (peer, third) in self.status.spliced_nodes() {
+            let [peer, third] = [peer, third].map(|id| control.node_name(NodeId(id)));
+            samples.sample(&[peer.as_str(), third.as_str()], 1);
         }
     }
 

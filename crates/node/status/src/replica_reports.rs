@@ -36,13 +36,15 @@ pub(crate) fn merge(group: &mut GroupView, reports: &[&NodeStatusResponse]) {
             followers.push((member, reporter));
         }
     }
-    // Without the leader, the followers need each other. Of two that have no link, only the better
-    // connected one counts.
+    // A splice ends with its third node, so only direct links count. Without the leader, the
+    // followers need each other. Of two that have no link, only the better connected one counts.
     followers.sort_by_key(|(_, reporter)| Reverse(reporter.report.connected_nodes.len()));
-    let mut linked: Vec<Reporter<'_>> = Vec::new();
+    let mut linked = Vec::from_iter(report_of(&group.leader));
     for (member, reporter) in followers {
         match linked.iter().find(|other| !other.has_link_to(&reporter)) {
-            Some(other) => member.problem = format!("has no link to node {}", other.node.node),
+            Some(other) => {
+                member.problem = format!("has no direct link to node {}", other.node.node)
+            }
             None => linked.push(reporter),
         }
     }
@@ -210,6 +212,7 @@ mod tests {
             merged(|_, report| report.groups[0].applied = 99),
             merged(|_, report| report.groups[0].members[2].halted = Some(HaltView::default())),
             merged(|_, report| report.connected_nodes = vec![1]),
+            merged(|_, report| report.connected_nodes = vec![2]),
         ] {
             assert!(!group.members[2].unavailable, "{group:?}");
             assert_eq!(problems(&group, &[]).count(), 1, "{group:?}");

@@ -103,6 +103,10 @@ pub trait ClusterView: Send + Sync {
     /// Returns true if a cell was abandoned, so that its records are lost.
     fn is_abandoned(&self, cell: u32) -> bool;
 
+    /// Returns the name of the node that leads a cell, as far as this node knows. On a node without a
+    /// replica, each query to the cell corrects it.
+    fn presumed_leader(&self, cell: u32) -> Option<String>;
+
     /// Returns the cell for a customer's new conversations and records. Never use it to find stored
     /// data: it changes with the configuration, while records stay in [`Self::account_cells`].
     ///

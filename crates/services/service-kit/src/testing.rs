@@ -207,6 +207,10 @@ impl ClusterView for MemoryCluster {
         self.abandoned_cells.lock().contains(&cell)
     }
 
+    fn presumed_leader(&self, _cell: u32) -> Option<String> {
+        self.nodes.lock().first().map(|node| node.name.clone())
+    }
+
     fn cell_for_customer(&self, account: &str, _customer: &str) -> Result<u32, Refusal> {
         Ok(self.account_cells(account)?[0])
     }

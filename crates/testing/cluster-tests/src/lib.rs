@@ -24,6 +24,7 @@ mod backups;
 mod balancing;
 mod blocking;
 mod bots_stories;
+mod broken_links;
 mod callback_requests;
 mod channel_failover;
 mod clocks;

@@ -23,4 +23,5 @@ pub mod cluster;
 pub mod damage;
 pub mod group;
 pub mod large_routing;
+pub mod links;
 pub mod reference;

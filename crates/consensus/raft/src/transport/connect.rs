@@ -15,6 +15,7 @@ use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{KEEPALIVE_INTERVAL, PeerChannel, RECEIVE_BYTES_MAX, STREAM_WINDOW_BYTES, Transport};
+use crate::dial::{PeerDialer, PeerPath};
 use crate::rollback_guard::AdmittedPeer;
 
 /// Maximum number of queued outbound frames. Senders wait when the queue is full.
@@ -46,14 +47,21 @@ pub(crate) struct PeerStream {
 pub(crate) async fn open(
     transport: &Transport,
     peer: u64,
+    path: PeerPath,
     kind: PeerChannel,
 ) -> Result<PeerStream, ConnectError> {
     let address = transport.directory.address(peer).ok_or(ConnectError::NoAddress(peer))?;
     let unreachable =
         |reason: String| ConnectError::Unreachable { node: peer, address: address.clone(), reason };
     let within = transport.profile().dial_deadline();
-    let dialing = ConnPurpose::Consensus.dial_with_retry(&*transport.env.network, &address, within);
-    let conn = dialing.await.map_err(|error| unreachable(error.to_string()))?;
+    let dialer = PeerDialer {
+        env: transport.env.clone(),
+        directory: transport.directory.clone(),
+        purpose: ConnPurpose::Consensus,
+    };
+    let dialed = dialer.dial(peer, path, within).await;
+    let conn = dialed.map_err(|error| unreachable(error.to_string()))?;
+
     // The handshake has its own timeout, so it gets the full time even if dialing succeeded late.
     let response = handshake(transport, peer, kind, &address, conn);
     match tokio::time::timeout(within, response).await {
@@ -76,9 +84,6 @@ async fn handshake(
         address: address.to_owned(),
         reason,
     };
-    let conn = platform::secure_dialed(&*transport.env.network, conn, Some(peer))
-        .await
-        .map_err(|error| unreachable(error.to_string()))?;
     let channel =
         http2_over(&endpoint(kind), conn).await.map_err(|error| unreachable(root_cause(&error)))?;
     let mut client = RaftServiceClient::new(channel)
@@ -154,7 +159,7 @@ fn check_welcome(
 }
 
 /// Returns the HTTP/2 settings for a peer channel.
-fn endpoint(kind: PeerChannel) -> Endpoint {
+pub(crate) fn endpoint(kind: PeerChannel) -> Endpoint {
     Endpoint::from_static("http://peer")
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(kind.keepalive_timeout())

@@ -19,6 +19,7 @@ use tonic::Streaming;
 
 use super::connect::{self, ConnectError};
 use super::{PeerChannel, Transport};
+use crate::dial::PeerPath;
 use crate::failure_log::FailureLog;
 use crate::rollback_guard::{AdmittedPeer, RollbackGuard};
 
@@ -287,11 +288,11 @@ impl LinkTask {
         loop {
             self.connect_requested.notified().await;
             let began = Instant::now();
-            match connect::open(&self.transport, self.peer, self.channel).await {
-                Ok(opened) => {
+            match self.open().await {
+                Ok((opened, path)) => {
                     backoff = BACKOFF_MIN;
                     failures.connected();
-                    self.serve(opened).await;
+                    self.serve(opened, path).await;
                 }
                 Err(error) => {
                     let reason = error.to_string();
@@ -310,8 +311,25 @@ impl LinkTask {
         }
     }
 
-    /// Dispatches responses to their calls until the connection closes.
-    async fn serve(&self, opened: connect::PeerStream) {
+    /// Connects on the peer's current path. An attempt on a broken one would run into its timeout,
+    /// so it is abandoned as soon as another path is known to work.
+    async fn open(&self) -> Result<(connect::PeerStream, PeerPath), ConnectError> {
+        let directory = &self.transport.directory;
+        loop {
+            let path = directory.path(self.peer);
+            tokio::select! {
+                biased;
+                opened = connect::open(&self.transport, self.peer, path, self.channel) => {
+                    return Ok((opened?, path));
+                }
+                () = directory.wait_for_path(self.peer, |working| working != path) => {}
+            }
+        }
+    }
+
+    /// Dispatches responses to their calls until the connection closes. A spliced connection also
+    /// ends when the direct link has returned.
+    async fn serve(&self, opened: connect::PeerStream, path: PeerPath) {
         let conn = Arc::new(Conn {
             out: opened.out,
             guard: self.transport.guard.clone(),
@@ -324,9 +342,12 @@ impl LinkTask {
             has_farewells: Notify::new(),
         });
         self.state_tx.send_replace(State::Up(Arc::clone(&conn)));
+        let is_direct = |path| path == PeerPath::Direct;
+        let direct_returns = self.transport.directory.wait_for_path(self.peer, is_direct);
         tokio::select! {
             biased;
             () = conn.disconnect.notified() => {}
+            () = direct_returns, if !is_direct(path) => self.connect_requested.notify_one(),
             () = receive(&conn, opened.incoming, opened.admitted) => {}
             () = conn.send_farewells() => {}
         }

@@ -27,6 +27,7 @@ use super::sessions::{BUSY_APPENDS_MIN, BUSY_PAUSE_MAX, COMMIT_NOTICE_DELAY};
 use super::{
     Identity, InboundHandler, Link, PeerChannel, PeerClientFactory, PeerResponse, SnapshotPart,
 };
+use crate::dial::PeerPath;
 use crate::testing::{TEST_TIMEOUT, identity, listen, member, port, serve};
 use crate::types::{Body, Entry, Types, Vote};
 use crate::{Directory, Host, Members, Profile, wire};
@@ -154,7 +155,7 @@ fn members(active: &[u64], highest_id: u64) -> Members {
 
 impl Pair {
     async fn opened(&self) -> connect::PeerStream {
-        match connect::open(&self.local.transport, 2, PeerChannel::Signal).await {
+        match connect::open(&self.local.transport, 2, PeerPath::Direct, PeerChannel::Signal).await {
             Ok(opened) => opened,
             Err(error) => panic!("failed to connect: {error}"),
         }
@@ -163,7 +164,7 @@ impl Pair {
 
 async fn refused(local: Identity, remote: Identity) -> &'static str {
     let pair = pair(local, remote).await;
-    match connect::open(&pair.local.transport, 2, PeerChannel::Signal).await {
+    match connect::open(&pair.local.transport, 2, PeerPath::Direct, PeerChannel::Signal).await {
         Err(ConnectError::Refused { reason, .. }) => reason,
         Err(error) => panic!("unexpected error: {error}"),
         Ok(_) => "nothing",
@@ -196,7 +197,8 @@ async fn connection_to_the_expected_node_is_accepted() {
 async fn removed_node_is_refused_with_instructions() {
     let pair = pair(identity(1), identity(2)).await;
     pair.remote.transport.directory.set_members(members(&[2, 3], 3));
-    let answer = connect::open(&pair.local.transport, 2, PeerChannel::Append).await;
+    let answer =
+        connect::open(&pair.local.transport, 2, PeerPath::Direct, PeerChannel::Append).await;
     let Err(ConnectError::Refused { reason, detail, .. }) = answer else {
         panic!("the removed node was not refused")
     };
@@ -216,7 +218,7 @@ async fn removing_a_node_closes_its_stream() {
     let end = end.await.expect("the stream did not close");
     assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
     assert!(matches!(
-        connect::open(&pair.local.transport, 2, PeerChannel::Signal).await,
+        connect::open(&pair.local.transport, 2, PeerPath::Direct, PeerChannel::Signal).await,
         Err(ConnectError::Refused { .. })
     ));
 }
@@ -280,7 +282,7 @@ async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
         // The server keeps running after its handle is dropped.
         drop(serve(&remote, listener.unwrap()));
     };
-    let opening = connect::open(&local.transport, 2, PeerChannel::Signal);
+    let opening = connect::open(&local.transport, 2, PeerPath::Direct, PeerChannel::Signal);
     let (opened, ()) = tokio::join!(opening, coming_back);
     assert!(opened.is_ok());
 }

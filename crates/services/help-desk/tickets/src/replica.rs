@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, select_ok};
+use futures::future::BoxFuture;
 use prost::Message as _;
 use proto_api::rpc::decode_response;
 use proto_api::v1::Refusal;
@@ -56,36 +56,19 @@ pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFut
 async fn ask(service: &Service, query: &ReplicaQuery) -> Result<ReplicaAnswer, Refusal> {
     match answer(service, query).await {
         Ok(answer) => Ok(answer),
-        Err(_) => ask_leader(&service.context, query, "", CELL_WAIT).await,
+        Err(_) => ask_leader(&service.context, query, CELL_WAIT).await,
     }
 }
 
-/// Sends a query to the node `leader`, and if that fails, to all others at once. Those that do not
-/// lead the cell refuse it. `wait` is the limit for each call.
+/// Sends a query to the cell's leader. A node that no longer leads the cell refuses it.
 pub(crate) async fn ask_leader(
     context: &ServiceContext,
     query: &ReplicaQuery,
-    leader: &str,
     wait: Duration,
 ) -> Result<ReplicaAnswer, Refusal> {
+    let leader = context.cluster.presumed_leader(query.cell).ok_or_else(|| not_leader(None))?;
     let request = Bytes::from(query.encode_to_vec());
-    if !leader.is_empty()
-        && let Ok(response) = context.peers.call(leader, METHOD, request.clone(), wait).await
-    {
-        return decode_response(Ok(response));
-    }
-    let nodes = context.cluster.nodes();
-    let mut calls = Vec::new();
-    for node in &nodes {
-        if node.name != leader {
-            calls.push(context.peers.call(&node.name, METHOD, request.clone(), wait));
-        }
-    }
-    if calls.is_empty() {
-        return Err(not_leader(None));
-    }
-    let (response, _) = select_ok(calls).await?;
-    decode_response(Ok(response))
+    decode_response(context.peers.call(&leader, METHOD, request, wait).await)
 }
 
 /// Returns a snapshot of this node's replica that has reached the query's revision.
@@ -116,11 +99,7 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
     Box::pin(async move {
         let context = &service.context;
         let records = snapshot(context, query).await?;
-        let mut answer = ReplicaAnswer {
-            node: context.node_name.clone(),
-            revision: records.revision(),
-            ..ReplicaAnswer::default()
-        };
+        let mut answer = ReplicaAnswer { revision: records.revision(), ..ReplicaAnswer::default() };
         match &query.kind {
             Some(Kind::Page(page)) => {
                 let policy = service.policy()?;

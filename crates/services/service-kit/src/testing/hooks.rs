@@ -82,6 +82,10 @@ impl ClusterView for WithoutAccount {
         self.0.is_abandoned(cell)
     }
 
+    fn presumed_leader(&self, cell: u32) -> Option<String> {
+        self.0.presumed_leader(cell)
+    }
+
     fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal> {
         self.0.cell_for_customer(account, customer)
     }

@@ -59,12 +59,7 @@ impl ChangeReader {
             None => CellChanges { is_incomplete: true, ..CellChanges::default() },
         };
         self.keep(context, cell, current);
-        Ok(ReplicaAnswer {
-            node: context.node_name.clone(),
-            revision,
-            changes: Some(changes),
-            ..ReplicaAnswer::default()
-        })
+        Ok(ReplicaAnswer { revision, changes: Some(changes), ..ReplicaAnswer::default() })
     }
 
     /// Returns the snapshot of a recent answer.

@@ -1,4 +1,4 @@
-//! Follows one cell for all streams of this node: its changes, its leader and the counts of views.
+//! Follows one cell for all streams of this node: its changes and the counts of views.
 //!
 //! Changes and counts come from this node's replica, or else from the leader's. A replica cannot tell
 //! an idle cell from one that is cut off, so the follower also asks the leader for its revision.
@@ -12,7 +12,7 @@ use inbox_stream::view_counts::CountState;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
 use service_kit::CELL_WAIT;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Inbox;
 use super::changes::POLL_WAIT;
@@ -48,8 +48,6 @@ pub(super) struct CellStatus {
     pub(super) is_missing: bool,
     /// The revision up to which changes have been read.
     revision: Option<u64>,
-    /// The node that has last answered as the leader, or empty.
-    leader: String,
 }
 
 pub(super) struct Follower {
@@ -98,7 +96,7 @@ impl Follower {
         }
         let kind = Some(Kind::Changes(ChangesQuery { after: status.revision }));
         let query = ReplicaQuery { cell: self.cell, min_revision: 0, kind };
-        replica::ask_leader(context, &query, &status.leader, POLL_WAIT + LEADER_WAIT).await
+        replica::ask_leader(context, &query, POLL_WAIT + LEADER_WAIT).await
     }
 
     /// Hands changes to every stream. The work grows with both, so it runs on the compute pool.
@@ -128,22 +126,18 @@ impl Follower {
         self.inbox.service.context.env.compute.run(publish).await;
     }
 
-    /// Finds the leader, and checks that the changes have reached its previous revision.
+    /// Checks that the leader answers, and that the changes have reached its previous revision.
     async fn probe_leader(&self) {
-        let context = &self.inbox.service.context;
-        let query = ReplicaQuery { cell: self.cell, min_revision: 0, kind: None };
         let mut expected_revision = 0;
         loop {
-            let leader = self.status().leader;
-            let answer = replica::ask_leader(context, &query, &leader, LEADER_WAIT).await.ok();
+            let asking = replica::current_revision(&self.inbox.service, self.cell);
+            let revision = timeout(LEADER_WAIT, asking).await.ok().and_then(Result::ok);
             {
                 let mut status = self.status.lock();
                 let is_behind = status.revision.unwrap_or(0) < expected_revision;
-                status.is_missing = answer.is_none() || is_behind;
-                let answer = answer.unwrap_or_default();
-                status.leader = answer.node;
-                expected_revision = answer.revision;
+                status.is_missing = revision.is_none() || is_behind;
             }
+            expected_revision = revision.unwrap_or(0);
             sleep(PROBE_INTERVAL).await;
         }
     }
@@ -211,6 +205,6 @@ impl Follower {
             return Some(answer);
         }
         let context = &self.inbox.service.context;
-        replica::ask_leader(context, &query, &status.leader, CELL_WAIT).await.ok()
+        replica::ask_leader(context, &query, CELL_WAIT).await.ok()
     }
 }
