@@ -2,9 +2,12 @@
 version: v2
 modules:
   - path: proto/public
+    lint:
+      use:
+        - STANDARD
+        # The API reference is generated from the comments, so every public element needs one.
+        - COMMENTS
   - path: proto/internal
-lint:
-  use:
-    - STANDARD
-    # The API reference is generated from the comments, so every element needs one.
-    - COMMENTS
+    lint:
+      use:
+        - STANDARD

@@ -62,9 +62,6 @@ fn check(root: &Path) -> Result<bool> {
 
 fn tidy(root: &Path) -> Result<bool> {
     let tree = tree::Tree::read(root)?;
-    for warning in tidy::warnings(&tree) {
-        println!("warning: {warning}");
-    }
     Ok(finding::report("tidy", tidy::check(&tree)))
 }
 

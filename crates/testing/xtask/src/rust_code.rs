@@ -1,5 +1,4 @@
-//! Parses a Rust source file into the tokens, functions and names that `tidy` inspects, with line
-//! numbers.
+//! Parses a Rust source file into the tokens and functions that `tidy` inspects, with line numbers.
 //!
 //! Comments produce no word tokens and each literal is a single token, so a word in prose is never
 //! mistaken for code.
@@ -70,21 +69,10 @@ pub enum TestClock {
 /// A function with a body.
 #[derive(Clone, Debug)]
 pub struct Function {
-    /// The function name.
-    pub name: String,
     /// The lines from `fn` to the closing brace.
     pub lines: LineRange,
     /// The clock that the function runs on, according to its attributes.
     pub clock: TestClock,
-}
-
-/// The name of a type, trait or module that the file declares.
-#[derive(Clone, Debug)]
-pub struct DeclaredName {
-    /// The declared name.
-    pub name: String,
-    /// The line of the declaration.
-    pub line: usize,
 }
 
 /// A parsed Rust source file.
@@ -96,10 +84,6 @@ pub struct RustCode {
     pub functions: Vec<Function>,
     /// The line ranges of the inline `#[cfg(test)]` modules.
     pub test_modules: Vec<LineRange>,
-    /// Whether the file has the attribute `#![cfg(test)]`.
-    pub is_test_only: bool,
-    /// The declared types, traits and modules.
-    pub names: Vec<DeclaredName>,
     /// The lines of function parameters that are tuple patterns, except in trait implementations,
     /// where the trait dictates the signature.
     pub tuple_parameters: Vec<usize>,
@@ -114,8 +98,7 @@ impl RustCode {
         })?;
         let file: syn::File =
             syn::parse2(lexed).map_err(|error| (error.span().start().line, error.to_string()))?;
-        let is_test_only = file.attrs.iter().any(is_cfg_test);
-        let mut code = Self { tokens, is_test_only, ..Self::default() };
+        let mut code = Self { tokens, ..Self::default() };
         code.visit_file(&file);
         Ok(code)
     }
@@ -159,11 +142,7 @@ impl RustCode {
             first: sig.fn_token.span.start().line,
             last: body.brace_token.span.close().end().line,
         };
-        self.functions.push(Function {
-            name: sig.ident.to_string(),
-            lines,
-            clock: clock_from_attrs(attrs),
-        });
+        self.functions.push(Function { lines, clock: clock_from_attrs(attrs) });
     }
 
     fn add_tuple_parameters(&mut self, sig: &syn::Signature) {
@@ -174,10 +153,6 @@ impl RustCode {
                 self.tuple_parameters.push(parameter.colon_token.spans[0].start().line);
             }
         }
-    }
-
-    fn add_name(&mut self, ident: &syn::Ident) {
-        self.names.push(DeclaredName { name: ident.to_string(), line: ident.span().start().line });
     }
 }
 
@@ -213,32 +188,11 @@ impl<'a> Visit<'a> for RustCode {
     }
 
     fn visit_item_mod(&mut self, item: &'a syn::ItemMod) {
-        self.add_name(&item.ident);
         if let (Some((brace, _)), true) = (&item.content, item.attrs.iter().any(is_cfg_test)) {
             let first = item.mod_token.span.start().line;
             self.test_modules.push(LineRange { first, last: brace.span.close().end().line });
         }
         visit::visit_item_mod(self, item);
-    }
-
-    fn visit_item_struct(&mut self, item: &'a syn::ItemStruct) {
-        self.add_name(&item.ident);
-        visit::visit_item_struct(self, item);
-    }
-
-    fn visit_item_enum(&mut self, item: &'a syn::ItemEnum) {
-        self.add_name(&item.ident);
-        visit::visit_item_enum(self, item);
-    }
-
-    fn visit_item_trait(&mut self, item: &'a syn::ItemTrait) {
-        self.add_name(&item.ident);
-        visit::visit_item_trait(self, item);
-    }
-
-    fn visit_item_type(&mut self, item: &'a syn::ItemType) {
-        self.add_name(&item.ident);
-        visit::visit_item_type(self, item);
     }
 }
 

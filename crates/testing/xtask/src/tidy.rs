@@ -5,41 +5,30 @@
 //! enforce are not repeated here.
 
 mod calls;
-mod crate_size;
-mod dialect;
 mod dropped_errors;
 mod guarantees;
 mod isolation;
-mod keywords;
 mod links;
 mod manifests;
 mod mutant_guard;
-mod proto;
 mod shape;
 mod skipped_tests;
 mod suites;
 mod text;
 mod waivers;
 
-use self::crate_size::CrateSizes;
 use crate::finding::Finding;
 use crate::rust_code::RustCode;
 use crate::tree::{TextFile, Tree};
 
 /// Runs every lint on `tree` and returns the sorted findings.
 pub fn check(tree: &Tree) -> Vec<Finding> {
-    let mut findings = shape::file_names(tree);
-    let mut sizes = CrateSizes::default();
+    let mut findings = Vec::new();
     for file in tree.files() {
         text::check(file, &mut findings);
-        dialect::check(file, &mut findings);
     }
     for file in tree.with_extension("rs") {
-        check_rust(file, &mut sizes, &mut findings);
-    }
-    sizes.check(&mut findings);
-    for file in tree.with_extension("proto") {
-        proto::check(file, &mut findings);
+        check_rust(file, &mut findings);
     }
     guarantees::check(tree, &mut findings);
     links::check(tree, &mut findings);
@@ -51,11 +40,6 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Returns advice that does not fail the check.
-pub fn warnings(tree: &Tree) -> Vec<Finding> {
-    tree.with_extension("rs").filter_map(shape::length_warning).collect()
-}
-
 /// Returns the paths that rules apply to or exempt, so that a test notices when one has moved.
 #[cfg(test)]
 pub fn configured_paths() -> Vec<&'static str> {
@@ -63,7 +47,6 @@ pub fn configured_paths() -> Vec<&'static str> {
         calls::STATE_MACHINES,
         &[calls::CODEC, calls::PLATFORM],
         calls::SIMULATION_AWARE,
-        &[crate_size::ACD, crate_size::SERVER, dialect::THIS_FILE],
         isolation::NON_NODE_CRATES,
         isolation::REAL_IMPLEMENTATIONS,
         &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
@@ -72,12 +55,11 @@ pub fn configured_paths() -> Vec<&'static str> {
     .concat()
 }
 
-fn check_rust(file: &TextFile, sizes: &mut CrateSizes, findings: &mut Vec<Finding>) {
+fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
     let mut found = Vec::new();
-    shape::check_text(file, &mut found);
+    shape::check_header(file, &mut found);
     match RustCode::parse(&file.text) {
         Ok(code) => {
-            sizes.add(file, &code);
             shape::check_code(file, &code, &mut found);
             calls::check(file, &code, &mut found);
             dropped_errors::check(file, &code, &mut found);

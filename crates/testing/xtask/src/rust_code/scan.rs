@@ -9,8 +9,8 @@ use super::{Token, TokenKind};
 pub struct Scan {
     /// All tokens, in order.
     pub tokens: Vec<Token>,
-    /// The source without comments, and without the contents of braces that declare no function,
-    /// type, trait or module. Line numbers are preserved.
+    /// The source without comments, and without the contents of braces that declare no function
+    /// or module. Line numbers are preserved.
     pub outline: String,
 }
 
@@ -31,7 +31,7 @@ pub fn scan(source: &str) -> Scan {
             continue;
         };
         match text.as_bytes() {
-            b"fn" | b"mod" | b"struct" | b"enum" | b"trait" | b"type" => braces.clear(),
+            b"fn" | b"mod" => braces.clear(),
             b"{" => braces.push((outline.len() + 1, line)),
             b"}" => {
                 if let Some((length, first_line)) = braces.pop() {

@@ -7,10 +7,9 @@
 
 use std::sync::LazyLock;
 
-use aho_corasick::AhoCorasick;
+use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
 use crate::finding::Finding;
-use crate::tidy::keywords;
 use crate::tree::{TextFile, extension_of};
 
 /// Markers for deferred work, which belongs in the issue tracker.
@@ -38,10 +37,16 @@ const PACKAGE_HOSTS: &[&str] = &[
     concat!("proxy.", "golang.org"),
 ];
 
-/// Finds the lines that may contain a word from the lists above.
+/// Finds the lines that may contain a word from the lists above. Few do, so the exact checks
+/// run only on those.
 static KEYWORDS: LazyLock<AhoCorasick> = LazyLock::new(|| {
     let lists = [DEFERRED_WORK_MARKERS, AUTHORING_WORDS, MACHINE_FOLDERS, PACKAGE_HOSTS];
-    keywords::searcher(&lists.concat())
+    AhoCorasick::builder()
+        .kind(Some(AhoCorasickKind::DFA))
+        // The prefilters use SIMD, which is slow in an unoptimized build.
+        .prefilter(false)
+        .build(lists.concat())
+        .expect("a few keywords should fit in an automaton")
 });
 
 /// Third-party files that are kept unmodified and not checked.
