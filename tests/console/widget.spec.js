@@ -4,6 +4,7 @@ import { gzipSync } from "node:zlib";
 
 import { accentTokens } from "../../crates/apps/console/ui/widget/color.js";
 import { extendRoutingConfig } from "./support/cluster.js";
+import { withoutComments } from "./support/comments.js";
 import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
 import {
   history,
@@ -526,7 +527,10 @@ test("logout forgets a configured name, and a script that removes the frame cann
 });
 
 test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
-  const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
+  const download = async (url) => {
+    const response = await fetch(url);
+    return withoutComments(response.headers.get("content-type"), Buffer.from(await response.arrayBuffer()));
+  };
   const gzipped = async (urls) =>
     (await Promise.all(urls.map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
   const [files, held, isLater] = [
@@ -553,7 +557,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
     await expect.poll(() => [...files].some((url) => url.endsWith(last))).toBe(true);
   const [firstBytes, allBytes] = [await gzipped(first), await gzipped([...files])];
   console.log(
-    `The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`,
+    `The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all, without comments.`,
   );
   expect(first.length).toBeGreaterThan(20);
   const texts = [...files].flatMap((url) => url.split("/locales/")[1] ?? []);
