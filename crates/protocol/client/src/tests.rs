@@ -5,7 +5,7 @@ mod calls;
 mod fake;
 mod streams;
 
-#[allow(clippy::all, reason = "generated code")]
+#[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
 mod servers {
     grpc::api_servers!();
 }
