@@ -11,8 +11,10 @@ use flate2::read::GzDecoder;
 use crate::support::machine::{Machine, Node};
 use crate::support::{data, wait_until};
 
-/// The releases that have golden files.
-const RELEASES: [&str; 1] = ["0.3.0"];
+/// The builds that have golden files, oldest first.
+const RELEASES: [&str; 2] = ["0.3.0", "0.3.0-c911ee51"];
+/// The content of the file `format` once the newest format is finalized.
+const NEWEST_FORMAT: &str = "11 0.4.0";
 /// Keeps the files for as long as possible, because they age while they are in the repository.
 const LONGEST_RETENTION: &str = "--set storage.journal_retention_days=3650";
 
@@ -116,6 +118,28 @@ async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result
     Ok(())
 }
 
+/// Checks that the node has kept the old format, so that it could still be rolled back, and that its
+/// content is the same after finalizing.
+async fn check_finalizing(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()> {
+    ensure!(saved(machine, "data/format")? == "10 0.3.0");
+    wait_until("the node to report its release", || async {
+        let texts = ["uses data format 10", "every node is upgraded"];
+        node.ensure_prints("cluster upgrade status", &texts).await.is_ok()
+    })
+    .await?;
+
+    node.succeed("cluster upgrade finalize --yes").await?;
+    wait_for_newest_format(machine).await?;
+    check_content(machine, node).await
+}
+
+async fn wait_for_newest_format(machine: &Machine) -> anyhow::Result<()> {
+    wait_until("the newest format to be recorded", || async {
+        saved(machine, "data/format").is_ok_and(|format| format == NEWEST_FORMAT)
+    })
+    .await
+}
+
 async fn check_data_directory(release: &str) -> anyhow::Result<()> {
     let machine = unpack(release)?;
     let verified = machine.succeed("verify --data data").await?;
@@ -128,6 +152,7 @@ async fn check_data_directory(release: &str) -> anyhow::Result<()> {
         shown.await.is_ok()
     })
     .await?;
+    check_finalizing(&machine, &node).await?;
     if RELEASES.last() == Some(&release) {
         check_search_index(&machine, node).await
     } else {
@@ -145,7 +170,32 @@ async fn check_backup(release: &str, directory: &str) -> anyhow::Result<()> {
     machine.succeed(&restore).await?;
     let node = serve(&machine).await?;
     node.succeed("backup resume --yes").await?;
-    check_content(&machine, &node).await
+    check_content(&machine, &node).await?;
+    check_finalizing(&machine, &node).await
+}
+
+#[tokio::test]
+async fn new_cluster_and_its_restored_backup_have_the_newest_format() -> anyhow::Result<()> {
+    let machine = Machine::new()?;
+    let flags = machine.flags("fra");
+    machine.succeed(&format!("init --single-node {flags}")).await?;
+    let node = serve(&machine).await?;
+    node.ensure_prints("cluster upgrade status", &["nothing to finalize"]).await?;
+    wait_for_newest_format(&machine).await?;
+
+    node.succeed("backup configure --to $PWD/backups --every off --encrypt false").await?;
+    let key = node.succeed("api RotateRecoveryKey --print recovery_key").await?;
+    fs::write(machine.path("recovery-key"), key)?;
+    node.succeed("backup create").await?;
+    node.kill().await?;
+    fs::remove_dir_all(machine.path("data"))?;
+
+    // An older release must refuse the directory even before this one has served from it.
+    let source = "--from backups --recovery-key-file recovery-key";
+    machine.succeed(&format!("backup restore {source} {flags}")).await?;
+    let format = saved(&machine, "data/format")?;
+    ensure!(format == NEWEST_FORMAT, "the restored directory claims format {format}");
+    Ok(())
 }
 
 #[tokio::test]

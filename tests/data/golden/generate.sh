@@ -9,6 +9,7 @@ set -euo pipefail
 antiphon=$(realpath "${1:?usage: generate.sh ANTIPHON_BINARY [FIRST_PORT]}") port=${2:-17800}
 here=$(realpath "$(dirname "$0")")
 version=$("$antiphon" --version | cut -d ' ' -f 2)
+[ ! -e "$here/$version.tar.gz" ] || { echo "$version already has golden files. Set the new version first." >&2 && exit 1; }
 
 # Tiny segments and frequent snapshots fill the journal with little data. Retention is as long as possible.
 export ANTIPHON_LIMITS_LOG_SEGMENT_MIB=0 ANTIPHON_RAFT_SNAPSHOT_THRESHOLD_MIB=0 ANTIPHON_RAFT_TRAILING_ENTRIES=0

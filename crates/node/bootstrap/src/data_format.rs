@@ -30,7 +30,8 @@ async fn read(env: &Env, dir: &Path) -> io::Result<Option<(MachineVersion, Strin
     Ok(version.map(MachineVersion).zip(words.next().map(str::to_owned)))
 }
 
-async fn write(env: &Env, dir: &Path, version: MachineVersion) -> io::Result<()> {
+/// Records that the data in `dir` needs `version`.
+pub(crate) async fn write(env: &Env, dir: &Path, version: MachineVersion) -> io::Result<()> {
     let release = first_release(version).ok_or_else(|| io::Error::other("unknown data format"))?;
     files::write(env, dir, FILE, format!("{} {release}\n", version.0).into()).await
 }

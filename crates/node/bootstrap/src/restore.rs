@@ -173,7 +173,7 @@ impl RestorePlan {
             },
         };
         writer.write_control(&self.control).await?;
-        crate::data_format::initialize(env, dir).await?;
+        crate::data_format::write(env, dir, state.cluster_version).await?;
         group_markers::write_marker(env, dir, GroupId(CONTROL_GROUP)).await?;
         Ok(Restore { env: env.clone(), data, writer, indexes: Vec::new() })
     }
