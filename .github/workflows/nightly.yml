@@ -38,6 +38,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # `upgrade` builds the previous release from the history.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
       - uses: mamba-org/setup-micromamba@v2
         with:

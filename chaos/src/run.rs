@@ -138,6 +138,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let machines = machine::create_all(scenario, dir.path())?;
     let mut scenario_run =
         ScenarioRun::start(scenario, options, &network, machines, dir.path()).await?;
+    scenario_run.store_company().await?;
     if scenario.actions().any(|it| *it == FaultAction::BackUp) {
         scenario_run.prepare_backup(dir.path()).await?;
     }
@@ -170,6 +171,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.record_event("tickets compared with the mail server's log".to_owned());
     }
     scenario_run.count_lost_records(&records).await?;
+    scenario_run.compare_upgraded().await?;
     scenario_run.destroy_and_restore().await;
     scenario_run.check_initial_data().await;
     scenario_run.verify_replicas().await;

@@ -32,7 +32,19 @@ pub(super) struct BackupRun {
     /// When the latest backup was requested, in microseconds.
     began_us: u64,
     stop: watch::Sender<bool>,
-    writer: AbortOnDrop<anyhow::Result<Vec<Written>>>,
+    writer: Option<AbortOnDrop<anyhow::Result<Vec<Written>>>>,
+    /// What the writer has stored, once it has stopped.
+    written: Vec<Written>,
+}
+
+impl BackupRun {
+    async fn stop_writer(&mut self) -> anyhow::Result<()> {
+        self.stop.send_replace(true);
+        if let Some(writer) = self.writer.take() {
+            self.written = writer.await??;
+        }
+        Ok(())
+    }
 }
 
 /// A customer record or an attachment, and when it was acknowledged in microseconds.
@@ -55,7 +67,8 @@ impl ScenarioRun<'_> {
             dir,
             began_us: 0,
             stop,
-            writer: env.edge.spawn("writer", writer).abort_on_drop(),
+            writer: Some(env.edge.spawn("writer", writer).abort_on_drop()),
+            written: Vec::new(),
         });
         Ok(())
     }
@@ -65,6 +78,14 @@ impl ScenarioRun<'_> {
         let backup = self.backup.as_mut().context("no backup was prepared")?;
         backup.began_us = self.checker.now_us();
         self.backup_command(&["create"]).await
+    }
+
+    /// Stops the writer, if the scenario has one.
+    pub(super) async fn stop_backup_writer(&mut self) -> anyhow::Result<()> {
+        match &mut self.backup {
+            Some(backup) => backup.stop_writer().await,
+            None => Ok(()),
+        }
     }
 
     async fn backup_command(&self, args: &[&str]) -> anyhow::Result<()> {
@@ -80,9 +101,9 @@ impl ScenarioRun<'_> {
         }
     }
 
-    async fn restore(&mut self, backup: BackupRun) -> anyhow::Result<()> {
-        backup.stop.send_replace(true);
-        let mut written = backup.writer.await??;
+    async fn restore(&mut self, mut backup: BackupRun) -> anyhow::Result<()> {
+        backup.stop_writer().await?;
+        let mut written = backup.written;
         written.retain(|(at_us, _)| *at_us < backup.began_us);
         let lengths = self.checker.history(|it| lengths_before(it.calls(), backup.began_us));
         let transcripts = read_transcripts(&self.client()?, &lengths).await?;
@@ -96,6 +117,7 @@ impl ScenarioRun<'_> {
         self.record_check(true, "the other sites joined, and all nodes are healthy".to_owned());
 
         self.compare(&lengths, &transcripts, &written).await?;
+        self.compare_restored().await?;
         self.check_reservations().await?;
         self.check_new_conversations().await
     }

@@ -1,20 +1,26 @@
 //! The steps of a rolling upgrade: graceful restarts with another binary, and finalizing.
 //!
 //! A node is restarted only while every node is healthy, as the upgrade guide prescribes. The new
-//! binary must have a later data format than the old one.
+//! binary must have a later data format than the old one. What the old binary has answered about a
+//! `company` is compared with the answers of the upgraded cluster, and of the restored one.
+
+mod answers;
+mod company;
+mod script;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use self::company::{Company, Since};
 use super::{POLL_INTERVAL, ScenarioRun};
 use crate::admin::{Admin, settle};
 use crate::faults::Roles;
-use crate::scenario::FaultAction;
+use crate::scenario::{FaultAction, Prerequisite};
 
 /// Time allowed for a graceful shutdown. A node drains for at most nine seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,9 +34,63 @@ const EXIT_REFUSED: i32 = 5;
 pub(super) struct UpgradeProgress {
     /// The indexes of the nodes that run the new binary.
     upgraded: BTreeSet<usize>,
+    company: Option<Company>,
 }
 
 impl ScenarioRun<'_> {
+    /// Stores the company's data, in a scenario that starts on the old binary.
+    pub(super) async fn store_company(&mut self) -> anyhow::Result<()> {
+        if !self.scenario.needs.contains(&Prerequisite::OldBinary) {
+            return Ok(());
+        }
+        let admin = self.running_admin().await?;
+        let stored = Company::store(&admin, self.network.observer_ip(), &self.scenario.sites).await;
+        let company = stored.with_context(|| self.injector.cluster.logs())?;
+        self.record_event(format!(
+            "the old binary has answered {} questions",
+            company.question_count()
+        ));
+        self.upgrade.company = Some(company);
+        Ok(())
+    }
+
+    /// Checks that the upgraded cluster answers as the old one did.
+    pub(super) async fn compare_upgraded(&mut self) -> anyhow::Result<()> {
+        self.compare_answers(Since::Upgrade, "after the upgrade").await
+    }
+
+    /// Checks that the old binary's backup, which the new one has restored, answers as the old cluster
+    /// did. It keeps the old format, so the operator finalizes again.
+    pub(super) async fn compare_restored(&mut self) -> anyhow::Result<()> {
+        if self.upgrade.company.is_none() {
+            return Ok(());
+        }
+        self.require_command(&["backup", "resume", "--yes"]).await?;
+        self.compare_answers(Since::Restore, "after the restore").await?;
+
+        self.wait_until_upgraded().await?;
+        self.finalize(false).await?;
+        self.compare_answers(Since::Restore, "after finalizing the restored cluster").await?;
+
+        let company = self.upgrade.company.as_ref().context("no company was stored")?;
+        let found = company.tamper(&self.running_admin().await?).await?;
+        self.record_check(!found.is_empty(), format!("a deliberate change shows as {found:?}"));
+        Ok(())
+    }
+
+    async fn compare_answers(&mut self, since: Since, when: &str) -> anyhow::Result<()> {
+        let Some(company) = &self.upgrade.company else {
+            return Ok(());
+        };
+        let found = company.compare(&self.running_admin().await?, since).await?;
+        let result =
+            format!("every node's answers were compared {when}: {} differences", found.len());
+        self.record_event(result.clone());
+        self.record_check(found.is_empty(), result);
+        self.report.violation_details.extend(found);
+        Ok(())
+    }
+
     /// Runs a `restart`, `upgrade`, `roll_back` or `finalize` step. Other steps are ignored.
     pub(super) async fn upgrade_step(
         &mut self,
@@ -76,6 +136,8 @@ impl ScenarioRun<'_> {
     }
 
     async fn stop_gracefully(&mut self, at: usize) -> anyhow::Result<()> {
+        // An upload to a node that stops is not repeated.
+        self.stop_backup_writer().await?;
         self.record_event(format!("stopping {}", self.scenario.node_name(at)));
         self.load.signal_fault();
         let cluster = &mut self.injector.cluster;
