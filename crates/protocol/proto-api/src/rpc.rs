@@ -45,6 +45,8 @@ pub struct RpcInfo {
     pub scope: &'static str,
     /// The scopes that an API key may have instead.
     pub other_scopes: &'static [&'static str],
+    /// A scope that an API key also needs, because the RPC can reveal stored data. May be empty.
+    pub read_scope: &'static str,
     /// How calls are recorded in the audit log, or why they are not.
     pub audit: Audit,
     /// True for a read that never uses a replica.
@@ -78,12 +80,19 @@ impl RpcInfo {
     pub fn allows(&self, principal: &Principal) -> bool {
         match principal.role() {
             _ if self.public => true,
-            Role::Integration if !self.scope.is_empty() => {
-                principal.has_scope(self.scope)
-                    || self.other_scopes.iter().any(|scope| principal.has_scope(scope))
-            }
+            Role::Integration if !self.scope.is_empty() => self.missing_scope(principal).is_none(),
             role => self.roles.contains(&role),
         }
+    }
+
+    /// Returns a scope that an API key lacks for the RPC, or `None` if it has all that it needs.
+    pub fn missing_scope(&self, key: &Principal) -> Option<&'static str> {
+        let has_other = self.other_scopes.iter().any(|scope| key.has_scope(scope));
+        if !key.has_scope(self.scope) && !has_other {
+            return Some(self.scope);
+        }
+        let lacks_read = !self.read_scope.is_empty() && !key.has_scope(self.read_scope);
+        lacks_read.then_some(self.read_scope)
     }
 }
 

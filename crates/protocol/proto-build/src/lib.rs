@@ -250,11 +250,13 @@ fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
     let other_scopes = field(&option, "other_scopes")?;
     let other_scopes = other_scopes.as_list()?.iter().map(Value::as_str);
     let other_scopes = other_scopes.collect::<Option<Vec<_>>>()?;
+    let read_scope = field(&option, "read_scope")?.as_str()?.to_owned();
     let linearizable = field(&option, "linearizable")?.as_bool()?;
     (public || !roles.is_empty()).then(|| {
         format!(
             "public: {public}, roles: &[{roles}], scope: {scope:?}, \
-             other_scopes: &{other_scopes:?}, linearizable: {linearizable}"
+             other_scopes: &{other_scopes:?}, read_scope: {read_scope:?}, \
+             linearizable: {linearizable}"
         )
     })
 }

@@ -7,7 +7,10 @@ use channels::v1::{self as channel, ChannelSettings};
 use client::Client;
 use client::api::{ApplyRoutingConfigRequest, ErrorReason, GetRoutingConfigRequest, Role};
 use server::dev::DevCluster;
-use tickets::v1::{CompensationState, CreateTicketRequest, RequestCompensationRequest};
+use tickets::v1::{
+    CompensationState, CreateTicketRequest, NewComment, RedactEntryRequest,
+    RequestCompensationRequest,
+};
 
 use crate::channel_failover::until;
 use crate::conversations::{
@@ -82,10 +85,11 @@ impl Company {
         self.admin.with_token(&self.admin.call(sign_in).await.unwrap().token).unwrap()
     }
 
-    async fn key_with(&self, scope: &str) -> Client {
+    /// Creates an API key with a comma-separated list of scopes.
+    async fn key_with(&self, scopes: &str) -> Client {
         let create = users::CreateApiKeyRequest {
-            name: "bridge".to_owned(),
-            scopes: vec![scope.to_owned()],
+            name: scopes.replace([':', ','], "-"),
+            scopes: scopes.split(',').map(str::to_owned).collect(),
             ..Default::default()
         };
         self.admin.with_token(&self.admin.call(create).await.unwrap().key).unwrap()
@@ -224,7 +228,7 @@ async fn new_password_is_announced_to_its_owner() {
 #[tokio::test(start_paused = true)]
 async fn key_cannot_take_the_staff_mailbox_out_of_the_routing_configuration() {
     let company = Company::start(887).await;
-    let key = company.key_with("cluster:write").await;
+    let key = company.key_with("cluster:read,cluster:write").await;
     company.rename_account(MAILBOX, "mail-away").await;
     company.rename_account("mail-away", MAILBOX).await;
     let active = company.admin.call(GetRoutingConfigRequest::default()).await.unwrap();
@@ -323,5 +327,34 @@ async fn compensation_on_an_own_ticket_needs_approval() {
     };
     let ticket = agent.call(request).await.unwrap().ticket.unwrap();
     assert_eq!(ticket.compensations[0].state(), CompensationState::Pending);
+    company.dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_may_not_read_learns_nothing_from_a_guess() {
+    let company = Company::start(885).await;
+    let create = CreateTicketRequest {
+        account: MAILBOX.to_owned(),
+        customer: "ann@example.org".to_owned(),
+        subject: "Payment".to_owned(),
+        description: Some(NewComment { text: "Card 4111 1111".to_owned(), ..Default::default() }),
+        ..Default::default()
+    };
+    let ticket = company.admin.call(create).await.unwrap().ticket.unwrap();
+    let redact = |texts: &[&str]| RedactEntryRequest {
+        ticket_id: ticket.ticket_id.clone(),
+        sequence: ticket.last_sequence,
+        texts: texts.iter().map(ToString::to_string).collect(),
+        ..Default::default()
+    };
+
+    let writer = company.key_with("tickets:write").await;
+    let right = writer.call(redact(&["Card 4111", "x"])).await.unwrap_err();
+    let wrong = writer.call(redact(&["Card 4112", "x"])).await.unwrap_err();
+    assert_eq!(right.message, wrong.message);
+    assert!(right.message.ends_with("the scope tickets:read"), "{}", right.message);
+
+    let reader = company.key_with("tickets:read,tickets:write").await;
+    reader.call(redact(&["4111 1111"])).await.unwrap();
     company.dev.shutdown().await;
 }

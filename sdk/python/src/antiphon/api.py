@@ -393,6 +393,7 @@ class Access(Model):
     linearizable: bool = False
     not_audited: AuditExemption = "AUDIT_EXEMPTION_UNSPECIFIED"
     other_scopes: Sequence[str] = ()
+    read_scope: str = ""
 
 class Principal(Model):
     role: Role = "ROLE_UNSPECIFIED"

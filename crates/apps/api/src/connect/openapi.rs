@@ -107,6 +107,7 @@ fn operation(method: &MethodDescriptor, rpc: &RpcInfo, components: &mut Componen
         "x-roles": roles,
         "x-scope": rpc.scope,
         "x-other-scopes": rpc.other_scopes,
+        "x-read-scope": rpc.read_scope,
         "x-stable": rpc.stable,
         "x-streaming": rpc.streaming,
         "requestBody": {"required": true, "content": request},

@@ -4,6 +4,9 @@
 //! A key that has `tickets:write` without `tickets:read` therefore gets only references. This applies
 //! to every write scope that has a read scope, so no handler needs to know of it.
 //!
+//! Errors are not filtered. An RPC whose success or refusal depends on stored text declares a
+//! `read_scope` in its access rule, and such a key cannot call it at all.
+//!
 //! Invariant: a field is removed unless it is known to be safe. The exceptions are the messages with
 //! the option `outcome`.
 

@@ -277,7 +277,7 @@ fn denial(rpc: &RpcInfo, principal: &Principal) -> Refusal {
             permission_denied(format!("an API key cannot call {method}"))
         }
         Role::Integration => {
-            let scope = rpc.scope;
+            let scope = rpc.missing_scope(principal).unwrap_or(rpc.scope);
             permission_denied(format!("{method} needs an API key with the scope {scope}"))
                 .with("scope", scope)
         }

@@ -28,6 +28,8 @@ use crate::v1::{self, ChannelSettings, MailboxSource};
 const SERVER_TIMEOUT: Duration = Duration::from_secs(8);
 const _: () = assert!(SERVER_TIMEOUT.as_millis() < requests::limits::UNARY_DEADLINE.as_millis());
 const REFERENCE_CHARS: usize = 8;
+/// Starts a reference. Without it, a caller could find the digits of any subject one by one.
+const REFERENCE_PREFIX: &str = "check-";
 /// The options that decide which folder of which mailbox a cursor belongs to.
 const MAILBOX_OPTIONS: [&str; 3] = ["address", "imap_host", "graph_url"];
 /// The options that a new sign-in to the same mailbox keeps.
@@ -169,8 +171,9 @@ async fn send_test(
 ) -> Result<v1::SendTestMailResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let (client, _) = client_for(service, request.mailbox.as_ref(), call).await?;
-    let mut reference = hash(&[request.request_id.as_str()]);
-    reference.truncate(REFERENCE_CHARS);
+    let mut digits = hash(&[request.request_id.as_str()]);
+    digits.truncate(REFERENCE_CHARS);
+    let reference = format!("{REFERENCE_PREFIX}{digits}");
     let values = [("reference", reference.as_str()), ("address", client.address())];
     let subject = locales::format(&request.language, "server.channels.testSubject", &values);
     let text = locales::format(&request.language, "server.channels.testText", &values);
@@ -189,8 +192,9 @@ async fn find_test(
     call: &ForwardCall,
 ) -> Result<v1::FindTestMailResponse, Refusal> {
     let reference = &request.reference;
-    let is_valid = reference.len() == REFERENCE_CHARS
-        && reference.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let digits = reference.strip_prefix(REFERENCE_PREFIX).unwrap_or_default();
+    let is_valid =
+        digits.len() == REFERENCE_CHARS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     require(is_valid, "reference", "must come from SendTestMail")?;
     let (client, _) = client_for(service, request.mailbox.as_ref(), call).await?;
     let mut response = v1::FindTestMailResponse::default();

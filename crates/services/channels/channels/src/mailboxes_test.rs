@@ -254,3 +254,19 @@ fn acknowledgment_names_the_hours_and_repeats_only_a_plain_first_name() {
     assert!(closed.starts_with("Hello,") && closed.contains("November 24 at 08:00"), "{closed}");
     assert!(text("Berg, Anna", "de-AT", MONDAY_MS).starts_with("Hallo Anna,"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn search_for_a_test_mail_takes_no_other_part_of_a_subject() {
+    let (fixture, _server) = connected(Limits::default()).await;
+    let mailbox = Some(MailboxSource { account: SALES.to_owned(), ..Default::default() });
+    let send = v1::SendTestMailRequest {
+        request_id: fixture.id(),
+        mailbox: mailbox.clone(),
+        ..Default::default()
+    };
+    let reference = fixture.call(send).await.unwrap().reference;
+    fixture.call(v1::FindTestMailRequest { mailbox: mailbox.clone(), reference }).await.unwrap();
+
+    let guess = v1::FindTestMailRequest { mailbox, reference: "41111111".to_owned() };
+    assert_eq!(fixture.call(guess).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
+}
