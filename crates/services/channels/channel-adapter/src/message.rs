@@ -118,6 +118,9 @@ pub struct InboundMail {
     pub sender_check: SenderCheck,
     /// True if it came from a list or a program, and so gets no automatic answer.
     pub is_bulk: bool,
+    /// True if its headers or its subject say that a program wrote it. A person's mail that a list
+    /// has relayed is only bulk mail.
+    pub is_generated: bool,
     /// The mailbox that the mail says Antiphon has sent it from, in lowercase, or empty. It can
     /// belong to another company's cluster.
     pub sending_mailbox: String,

@@ -90,9 +90,7 @@ pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     let is_from_server = has_no_return_path
         || contains(mail, "Return-Path", &["mailer-daemon"])
         || matches!(&*local_part, "" | "postmaster");
-    let is_generated = is_from_server
-        || mail.field("Auto-Submitted").is_some_and(|value| !value.starts_with("no"));
-    let is_from_program = is_generated || is_no_reply(sender);
+    let is_from_program = is_from_server || is_auto_submitted(mail) || is_no_reply(sender);
     let is_bulk = is_from_program
         || is_list(mail)
         || mail.has("List-Unsubscribe")
@@ -101,15 +99,11 @@ pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     let is_reply = mail.has("In-Reply-To") || mail.has("References");
     let has_answer_subject = ANSWER_SUBJECT.is_match(subject)
         || ((is_from_program || is_reply) && ABSENCE_SUBJECT.is_match(subject));
-    // The headers that a list adds to a person's mail do not count.
-    let has_automatic_header = is_generated
-        || contains(mail, "Precedence", &["bulk", "junk"])
-        || contains(mail, "X-Auto-Response-Suppress", &["all"]);
     let is_answer = contains(mail, "Auto-Submitted", &["auto-replied"])
         || contains(mail, "Precedence", &["auto_reply"])
         || contains(mail, "X-Apple-Action", &["vacation"])
         || RESPONDER_HEADERS.into_iter().any(|name| mail.has(name))
-        || (has_answer_subject && has_automatic_header);
+        || (has_answer_subject && (is_from_server || has_automatic_header(mail)));
     let has_report_subject = BOUNCE_SUBJECT.is_match(subject) || DELAY_SUBJECT.is_match(subject);
     if mail.media_type == "multipart/report"
         || local_part == "mailerdaemon"
@@ -127,6 +121,29 @@ pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     } else {
         Kind::Personal
     }
+}
+
+/// Returns true if a program wrote a mail, and has not merely relayed a person's.
+pub(crate) fn is_generated(mail: &Part<'_>, kind: Kind, sender: &str) -> bool {
+    if kind != Kind::Bulk {
+        return kind != Kind::Personal;
+    }
+
+    // A list marks what it relays, and so does an Exchange rule, which also names its own mailbox.
+    let rule_owner = mail.field("X-MS-Exchange-Inbox-Rules-Loop");
+    let is_relayed = is_list(mail) || rule_owner.is_some_and(|owner| owner != sender);
+    !is_relayed && has_automatic_header(mail)
+}
+
+fn is_auto_submitted(mail: &Part<'_>) -> bool {
+    mail.field("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
+}
+
+/// Returns true if a mail says that it is automatic. `Precedence: list` does not say that.
+fn has_automatic_header(mail: &Part<'_>) -> bool {
+    is_auto_submitted(mail)
+        || contains(mail, "Precedence", &["bulk", "junk"])
+        || contains(mail, "X-Auto-Response-Suppress", &["all"])
 }
 
 /// Returns what precedes the `@` of an address, without separators.

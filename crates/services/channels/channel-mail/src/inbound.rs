@@ -164,7 +164,9 @@ pub(crate) fn message(
     let subject = subject(mail);
     let is_empty = content.text.is_empty() && content.files.is_empty();
     let sent_s = headers.date().filter(|date| date.is_valid()).map(|date| date.to_timestamp());
-    let is_bulk = classify::kind(mail, &sender::claimed(mail)) != Kind::Personal
+    let claimed = sender::claimed(mail);
+    let kind = classify::kind(mail, &claimed);
+    let is_bulk = kind != Kind::Personal
         || is_from_mailbox
         || author.mailbox.address.eq_ignore_ascii_case(own_address);
     let mut reply_to = sender::reply_to(mail, &author.mailbox, own_address).into_iter();
@@ -188,6 +190,7 @@ pub(crate) fn message(
             received_ms: received_ms(mail).unwrap_or(0),
             sender_check: author.check,
             is_bulk,
+            is_generated: classify::is_generated(mail, kind, &claimed),
             sending_mailbox: mail.field(MAILBOX_HEADER).unwrap_or_default(),
         })),
         sender: author.mailbox.address,

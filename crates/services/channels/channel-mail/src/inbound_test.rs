@@ -119,6 +119,26 @@ fn mail_from_lists_and_programs_is_delivered_as_bulk() {
 }
 
 #[test]
+fn programs_mail_is_told_from_a_persons_that_a_program_has_relayed() {
+    let generated = "Auto-Submitted: auto-generated";
+    for (headers, is_generated) in [
+        (generated, true),
+        ("Auto-Submitted: auto-replied", true),
+        ("Precedence: bulk", true),
+        ("Subject: Automatic reply: Parcel", true),
+        (&format!("{generated}\nX-MS-Exchange-Inbox-Rules-Loop: Ann@example.org"), true),
+        (&format!("{generated}\nX-MS-Exchange-Inbox-Rules-Loop: help@acme.test"), false),
+        ("List-ID: <support.acme.test>\nPrecedence: bulk", false),
+        ("X-Auto-Response-Suppress: DR, OOF, AutoReply", false),
+        ("Return-Path: <>", false),
+        ("Auto-Submitted: no", false),
+    ] {
+        let released = release(&format!("From: ann@example.org\n{headers}\n\nHelp")).unwrap();
+        assert_eq!(mail_of(&released).is_generated, is_generated, "{headers}");
+    }
+}
+
+#[test]
 fn contact_form_stays_the_sender_and_names_its_user() {
     for form in ["noreply@shop.test", OWN] {
         let submit = |user: &str| delivered(format!("From: {form}\nReply-To: {user}\n\nHelp"));

@@ -93,6 +93,7 @@ fn to_incoming_mail(mail: &InboundMail) -> IncomingMail {
         references: identifiers(&mail.references, REFERENCES_MAX),
         ticket_references: identifiers(&mail.ticket_references, TOKENS_MAX),
         is_bulk: mail.is_bulk,
+        is_generated: mail.is_generated,
         ..IncomingMail::default()
     }
 }

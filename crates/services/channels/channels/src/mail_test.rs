@@ -155,6 +155,36 @@ async fn answer_proves_its_sender_unless_someone_else_has_received_the_token() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn automatic_mail_is_no_request_after_a_release() {
+    let node = Fixture::start().await;
+    let away = InboundMessage { is_automatic: true, ..mail(ANN, "Away", "until May") };
+    node.receive(MAIL, away).await;
+    release(&node, &suspended(&node, true).await[0]).await.unwrap();
+    assert_eq!(ticket_count(&node), 1);
+    assert!(!is_last_a_request(&node));
+
+    let receipt =
+        Suspended { cause: channel_adapter::SuspensionCause::Automatic, ..forged("read") };
+    assert_eq!(node.post(MAIL, "signed", vec![Event::Suspended(receipt)]).await, 200);
+    release(&node, &suspended(&node, true).await[0]).await.unwrap();
+    assert_eq!(ticket_count(&node), 2);
+    assert!(!is_last_a_request(&node));
+}
+
+#[tokio::test(start_paused = true)]
+async fn programs_mail_is_no_request_but_a_persons_bulk_mail_is() {
+    let node = Fixture::start().await;
+    for (text, is_generated) in [("acknowledged", true), ("relayed", false)] {
+        let mut message = mail(ANN, text, text);
+        let headers = message.mail.as_mut().unwrap();
+        headers.is_bulk = true;
+        headers.is_generated = is_generated;
+        node.receive(MAIL, message).await;
+        assert_eq!(is_last_a_request(&node), !is_generated, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn token_of_a_retired_key_leads_only_the_proven_customer_to_the_ticket() {
     let node = Fixture::start().await;
     node.receive(MAIL, mail(ANN, "Order 7", "where?")).await;

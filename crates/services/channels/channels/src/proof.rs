@@ -2,6 +2,9 @@
 //!
 //! Invariant: [`SenderProof`] is the only record of it. The engine and the ticket learn it through
 //! [`Incoming::request_id`] and [`Incoming::sender_risk`]. Releasing a message never improves it.
+//!
+//! Invariant: a mail that a program wrote is no request of its sender, however well that is proven.
+//! Staff can cause such a mail by writing to the address.
 
 use channel_adapter::{InboundMessage, SenderCheck};
 use requests::visibility::UNPROVEN_PREFIX;
@@ -27,7 +30,8 @@ impl Incoming {
     /// the customer's request.
     pub(crate) fn request_id(&self) -> String {
         let is_participants_mail = self.mail.is_some() && !self.is_from_customer();
-        if self.is_unproven_mail() || is_participants_mail {
+        let is_generated = self.mail.as_ref().is_some_and(|mail| mail.is_generated);
+        if self.is_unproven_mail() || is_participants_mail || is_generated {
             format!("{UNPROVEN_PREFIX}{}", self.id)
         } else {
             self.id.clone()

@@ -109,6 +109,7 @@ impl Service {
         }
         if let Some(mail) = &mut incoming.mail {
             mail.is_bulk |= incoming.is_automatic;
+            mail.is_generated |= incoming.is_automatic;
         }
         incoming.is_automatic = false;
         let thread = self.place(&mut incoming).await?;

@@ -85,6 +85,7 @@ impl Service {
                 mail.sender_check = SenderCheck::Failed;
             }
             mail.is_bulk |= message.is_automatic;
+            mail.is_generated |= cause == SuspensionCause::Automatic;
         }
         message.is_automatic = false;
         let has_sender = validate::customer_id(&normalize::customer(&message.sender)).is_ok();

@@ -83,15 +83,18 @@ async fn answer(center: &Center, ticket: &Ticket, message_id: &str, text: &str) 
     center.message(ticket, text).await.mail.unwrap().warning()
 }
 
+/// Releases the mail that appears in a list of suspended messages.
+async fn release(grace: &Staff, list: ListSuspendedMessagesRequest) {
+    let listed = async || grace.client.call(list.clone()).await.unwrap().messages.pop();
+    let id = until("the mail is suspended", listed).await.id;
+    grace.client.call(ReleaseSuspendedMessageRequest { id, ..Default::default() }).await.unwrap();
+}
+
 pub(super) async fn forged_mail_shows_no_chat(center: &Center, grace: &Staff) {
     let victim = Victim::create(center).await;
     let _session = center.start_session(GRACE).await;
     send(center, "Authentication-Results: mx; dmarc=fail (p=reject)", "Forged").await;
-    let listed = async || {
-        grace.client.call(ListSuspendedMessagesRequest::default()).await.unwrap().messages.pop()
-    };
-    let id = until("the mail is suspended", listed).await.id;
-    grace.client.call(ReleaseSuspendedMessageRequest { id, ..Default::default() }).await.unwrap();
+    release(grace, ListSuspendedMessagesRequest::default()).await;
     let forged = center.ticket_about(KIM, "Forged").await;
     assert_eq!(victim.is_shown_by(center, grace, &forged).await, [false, false]);
 
@@ -111,6 +114,15 @@ pub(super) async fn forged_mail_shows_no_chat(center: &Center, grace: &Staff) {
     let copy = center.delivered(&forged, "For Eve").await.mail.unwrap().message_id;
     assert_eq!(answer(center, &forged, &copy, "Forged again").await, SenderWarning::Unproven);
     assert_eq!(victim.is_shown_by(center, grace, &forged).await, [false, false]);
+
+    // The reply has made Kim's own server answer, and that mail passes every check.
+    let passed = "Authentication-Results: mx; dmarc=pass header.from=example.org";
+    send(center, &format!("{passed}\r\nAuto-Submitted: auto-replied"), "Away").await;
+    release(grace, ListSuspendedMessagesRequest { automatic: true, ..Default::default() }).await;
+    let away = center.ticket_about(KIM, "Away").await;
+    let warning = center.message(&away, "Away").await.mail.unwrap().warning();
+    assert_eq!(warning, SenderWarning::Unspecified);
+    assert_eq!(victim.is_shown_by(center, grace, &away).await, [false, false]);
 
     // Kim's domain has no SPF, so only her answer proves her.
     send(center, "Authentication-Results: mx; spf=none", "Honest").await;
