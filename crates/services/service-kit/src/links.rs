@@ -532,6 +532,8 @@ pub struct CustomerProfile {
     pub tags: Vec<String>,
     /// Every identity in the profile, including those that staff have merged without proof.
     pub identities: Vec<Address>,
+    /// Those of them that staff have merely added. Their requests show the customer to no one.
+    pub claimed: Vec<Address>,
     /// The other identities that are proven to be the same person as the one that was looked up.
     pub verified: Vec<Address>,
 }

@@ -2,7 +2,7 @@
 //!
 //! Staff see a customer if [`may_see`](service_kit::may_see) shows them a request that the customer has made.
 
-use futures::future::join_all;
+use futures::future::{FutureExt as _, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
@@ -63,14 +63,27 @@ impl Service {
         Ok(())
     }
 
-    /// Returns true if the caller sees a ticket of one of these identities. Identities without any
-    /// request count as new requests on their accounts.
+    /// Returns the identities whose requests show a profile to no one. An agent could otherwise keep
+    /// any profile that they see now, by adding an identity of their own to it.
+    ///
+    /// A phone number is not among them, because a caller gets no profile of their own.
+    pub(crate) fn claimed(&self, profile: &Profile) -> Vec<Address> {
+        let mut identities = profile.identities();
+        identities.retain(|identity| {
+            profile.only_claims(identity) && !self.context.is_phone_line(&identity.account)
+        });
+        identities
+    }
+
+    /// Returns true if the caller sees a ticket of a profile. Identities without any request count as
+    /// new requests on their accounts.
     pub(crate) async fn sees_by_tickets(
         &self,
         caller: &Principal,
-        identities: &[Address],
+        profile: &Profile,
     ) -> Result<bool, Refusal> {
         let context = &self.context;
+        let identities = &profile.identities();
         if sees_everything(caller) {
             return Ok(true);
         }
@@ -78,15 +91,20 @@ impl Service {
             return Ok(false);
         }
         let requests = context.links.customer_requests.get()?;
+        let claimed = self.claimed(profile);
         let mut reads = FuturesUnordered::new();
         for identity in identities {
-            reads.push(requests.request_visibility(caller, identity));
+            let is_claimed = claimed.contains(identity);
+            reads.push(
+                requests.request_visibility(caller, identity).map(move |it| (it, is_claimed)),
+            );
         }
         let is_served = |identity: &Address| context.may_see_account(caller, &identity.account);
         let mut verdict = Ok(identities.iter().any(is_served));
         // A cell that is down does not hide a customer who has a visible request in another.
-        while let Some(visibility) = reads.next().await {
+        while let Some((visibility, is_claimed)) = reads.next().await {
             match visibility {
+                Ok(RequestVisibility::Visible) if is_claimed => {}
                 Ok(RequestVisibility::Visible) => return Ok(true),
                 Ok(RequestVisibility::Hidden) => verdict = verdict.and(Ok(false)),
                 Ok(RequestVisibility::NoRequests) => {}
@@ -122,18 +140,20 @@ impl Service {
         })
     }
 
-    /// Returns true if the caller may see the customer who has these identities.
+    /// Returns true if the caller may see a profile's customer.
     pub(crate) async fn sees(
         &self,
         caller: &Principal,
-        identities: &[Address],
+        profile: &Profile,
     ) -> Result<bool, Refusal> {
-        let verdict = self.sees_by_tickets(caller, identities).await;
+        let identities = &profile.identities();
+        let verdict = self.sees_by_tickets(caller, profile).await;
         if matches!(verdict, Ok(true)) || !self.is_resident(caller, identities) {
             return verdict;
         }
+        let claimed = self.claimed(profile);
         let mut reads = Vec::new();
-        for identity in identities {
+        for identity in identities.iter().filter(|identity| !claimed.contains(identity)) {
             reads.push(self.serves_now(caller, identity));
         }
         if join_all(reads).await.contains(&true) { Ok(true) } else { verdict }
@@ -217,8 +237,7 @@ impl Service {
         let Some(found) = found else {
             return Ok(None);
         };
-        let identities = found.value.identities();
-        let is_visible = Box::pin(self.sees(caller, &identities)).await?;
+        let is_visible = Box::pin(self.sees(caller, &found.value)).await?;
         Ok(is_visible.then_some(found))
     }
 

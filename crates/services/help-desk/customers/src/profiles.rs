@@ -43,7 +43,7 @@ async fn get(
             let api = &service.context.api;
             let conversation = api.conversation_as_caller(conversation_id, call).await?;
             let profile = service.profile_for(&conversation).await?;
-            if conversation.outbound && !service.sees(caller, &profile.identities()).await? {
+            if conversation.outbound && !service.sees(caller, &profile).await? {
                 return Err(not_found(Profile::KIND, "of this conversation"));
             }
             profile
@@ -141,7 +141,9 @@ async fn insert(
     service.check_residency(&profile, &identities)?;
     service.check_claim(caller, &identities).await?;
     // The profile shows the orders of its first identity, so another cannot make it visible.
-    if !service.sees(caller, &[first]).await? {
+    let first_only =
+        Profile { members: Vec::from_iter(profile.member(&first).cloned()), ..profile.clone() };
+    if !service.sees(caller, &first_only).await? {
         return Err(outside_scope());
     }
     set_details(&mut profile, &details, call)?;

@@ -174,6 +174,7 @@ impl Customers for Service {
             level: pointer.level,
             tags: pointer.tags,
             identities: profile.members.iter().map(|member| member.identity()).collect(),
+            claimed: self.claimed(&profile),
             verified: proven.map(|member| member.identity()).collect(),
         }))
     }

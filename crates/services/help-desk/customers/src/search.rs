@@ -295,7 +295,7 @@ async fn search(
     let mut checks = Vec::new();
     for profile in &profiles {
         checks.push(async move {
-            let verdict = service.sees_by_tickets(caller, &profile.identities()).await;
+            let verdict = service.sees_by_tickets(caller, profile).await;
             matches!(verdict, Ok(true)).then(|| profile.to_api())
         });
     }

@@ -86,3 +86,23 @@ async fn mail_confirms_no_code_after_its_mailbox_is_disconnected() {
     };
     assert!(fixture.call(confirm).await.unwrap_err().message.contains("does not prove"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn request_of_an_added_identity_does_not_show_the_profile() {
+    let fixture = Fixture::new();
+    fixture.import("name,identity.web-de\nBob,bob\n").await;
+    let customer_id = fixture.id_of("web-de:bob").await;
+    // An agent can add it until Bob's requests are hidden from them.
+    fixture.add(Role::Admin, &customer_id, identity("web-us:accomplice", false)).await.unwrap();
+    let get = GetCustomerRequest { customer_id: customer_id.clone(), ..Default::default() };
+    let refused = fixture.call_as(Role::Agent, get.clone()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotFound);
+    let listed = fixture.call_as(Role::Agent, SearchCustomersRequest::default()).await;
+    assert!(listed.unwrap().customers.is_empty());
+    let customers = fixture.context.links.customers.get().unwrap();
+    let profile = customers.find(&at("web-de:bob")).await.unwrap().unwrap();
+    assert_eq!(profile.claimed, [at("web-us:accomplice")]);
+
+    fixture.add(Role::Admin, &customer_id, identity("web-us:accomplice", true)).await.unwrap();
+    fixture.call_as(Role::Agent, get).await.unwrap();
+}
