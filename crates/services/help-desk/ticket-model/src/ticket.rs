@@ -43,6 +43,11 @@ impl Ticket {
         self.assignee.is_empty() || self.released
     }
 
+    /// Returns true if the ticket belongs to someone other than this user.
+    pub fn is_held_by_other(&self, user: &str) -> bool {
+        !self.is_unassigned() && self.assignee != user
+    }
+
     /// Returns true if the customer waits for a person's reply outside a live chat.
     pub fn waits_for_staff(&self) -> bool {
         let is_due = self.is_active() && self.status() != TicketStatus::Pending;

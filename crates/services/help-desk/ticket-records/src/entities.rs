@@ -372,6 +372,11 @@ impl TicketRecord {
         !self.shows_customer && self.exchange().customer_sequence != 0
     }
 
+    /// Returns true if an inbound mail has started it.
+    pub fn began_with_mail(&self) -> bool {
+        self.routing().thread.starts_with("mail:")
+    }
+
     /// Notes that the customer has made the request, or has written in it.
     pub fn mark_requested(&mut self) {
         self.shows_customer = true;

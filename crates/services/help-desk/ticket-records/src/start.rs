@@ -56,6 +56,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
         routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
         shows_customer: source.shows_customer,
         staff_creator: source.staff_creator.clone(),
+        taken_by: source.taken_by.clone(),
         ..TicketRecord::default()
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! Invariant: a ticket that the caller may not see loses the secret only from the copies of entries
 //! that they do see. They could otherwise remove any word from it, by writing it in a note first.
+//! A colleague's ticket counts as hidden from an agent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -26,9 +27,10 @@ use service_kit::{
 use ticket_model::v1::GetTicketRequest;
 use ticket_records::entities::part_id;
 use ticket_records::model::parse_id;
-use ticket_records::stored::{EntryRecord, RedactionJob};
+use ticket_records::stored::{EntryRecord, RedactionJob, TicketRecord};
 use tokio::time::{sleep, timeout};
 
+use crate::request::may_redact;
 use crate::timeline::{Rewrite, Visited};
 
 const RETRY: RetryPolicy = RetryPolicy::growing(1_000, MINUTE_MS);
@@ -240,7 +242,7 @@ impl Redactor {
                     continue;
                 }
                 if let Some(caller) = &job.limited_caller
-                    && self.is_hidden_from(caller, other).await?
+                    && self.is_hidden_from(caller, other, (!is_hidden).then_some(&id)).await?
                 {
                     hidden.insert(other.clone());
                     pending.push_back(other.clone());
@@ -253,14 +255,28 @@ impl Redactor {
         Ok(tickets)
     }
 
-    /// Returns true if a ticket exists, and the caller may not see it.
-    async fn is_hidden_from(&self, caller: &Principal, ticket_id: &str) -> Result<bool, Refusal> {
-        if self.0.store.lacks_cell(parse_id(ticket_id)?.0) {
+    /// Returns true if a ticket exists, and the caller may not see it or redact in it. `via` is the
+    /// ticket that has led to it, unless that is hidden too.
+    async fn is_hidden_from(
+        &self,
+        caller: &Principal,
+        ticket_id: &str,
+        via: Option<&String>,
+    ) -> Result<bool, Refusal> {
+        let (cell, _) = parse_id(ticket_id)?;
+        if self.0.store.lacks_cell(cell) {
             return Ok(false);
         }
-        let tickets = self.0.links.file_keepers.get()?;
-        Ok(!tickets.shows_ticket(caller, ticket_id).await?
-            && tickets.ticket_exists(ticket_id).await?)
+        let Some(found) = self.0.store.get::<TicketRecord>(cell, ticket_id).await? else {
+            return Ok(false);
+        };
+
+        // A merged ticket is part of the one in which it continues, whoever had it before.
+        let is_part = via == Some(&found.value.ticket().merged_into);
+        if !is_part && !may_redact(caller, &found.value) {
+            return Ok(true);
+        }
+        Ok(!self.0.links.file_keepers.get()?.shows_ticket(caller, ticket_id).await?)
     }
 
     /// Returns true if a ticket's merges and splits lead to one that the caller may not see.
@@ -270,9 +286,6 @@ impl Redactor {
         let mut known = BTreeSet::from([first_id.to_owned()]);
         let mut pending = vec![first_id.to_owned()];
         while let Some(id) = pending.pop() {
-            if known.len() > TICKETS_MAX || self.is_hidden_from(caller, &id).await? {
-                return Ok(true);
-            }
             let (cell, _) = parse_id(&id)?;
             if self.0.store.lacks_cell(cell) {
                 continue;
@@ -285,9 +298,17 @@ impl Redactor {
                 note: None,
                 only: Some(&no_entries),
             };
-            if let Some(visited) = Box::pin(reading.run()).await? {
-                let related = visited.related.into_iter();
-                pending.extend(related.filter(|other| known.insert(other.clone())));
+            let Some(visited) = Box::pin(reading.run()).await? else { continue };
+            for other in visited.related {
+                if !known.insert(other.clone()) {
+                    continue;
+                }
+                if known.len() > TICKETS_MAX
+                    || self.is_hidden_from(caller, &other, Some(&id)).await?
+                {
+                    return Ok(true);
+                }
+                pending.push(other);
             }
         }
         Ok(false)

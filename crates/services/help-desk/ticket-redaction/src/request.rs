@@ -1,12 +1,12 @@
 //! Checks what staff ask to redact, edit or delete, and turns it into a job.
 
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::{field_invalid, permission_denied};
+use requests::errors::{RefusalExt as _, field_invalid, permission_denied};
 use service_kit::redaction::Secrets;
 use service_kit::{ServiceContext, require, sees_everything};
-use ticket_model::v1::{ActorKind, EntryKind, RedactEntryRequest, Ticket, TicketEntry};
+use ticket_model::v1::{ActorKind, EntryKind, RedactEntryRequest, TicketEntry};
 use ticket_records::model::{hash, user_of};
-use ticket_records::stored::{EntryRecord, RedactionJob};
+use ticket_records::stored::{EntryRecord, RedactionJob, TicketRecord};
 
 use crate::{fields, html, timeline};
 
@@ -29,14 +29,15 @@ fn is_author(caller: &Principal, entry: &TicketEntry) -> bool {
     entry.actor_kind() == ActorKind::Staff && entry.actor == user_of(caller)
 }
 
-/// Returns true unless an agent would change a colleague's ticket. The agent who finds a card number
-/// must be able to remove it at once, so there is no separate permission. Their own note does not
-/// count, because they could write into it whatever they want to remove from the ticket.
-fn may_redact(caller: &Principal, ticket: &Ticket, entry: &TicketEntry) -> bool {
-    caller.role() != Role::Agent
-        || ticket.is_unassigned()
-        || ticket.assignee == caller.name
-        || (is_author(caller, entry) && entry.public)
+/// Returns true unless an agent would change a colleague's work. The agent who finds a card number
+/// must be able to remove it at once, so there is no separate permission.
+///
+/// Any agent can assign themselves a ticket that they see, so that does not count. Neither does being
+/// an entry's author: they could write into it whatever they want to remove from the ticket.
+pub(crate) fn may_redact(caller: &Principal, record: &TicketRecord) -> bool {
+    let is_colleagues =
+        record.ticket().is_held_by_other(&caller.name) || record.taken_by.contains(&caller.name);
+    caller.role() != Role::Agent || !is_colleagues
 }
 
 /// Returns the job that redacts an entry of a ticket that the caller sees.
@@ -48,13 +49,15 @@ pub async fn redaction(
     context: &ServiceContext,
     caller: &Principal,
     request: &RedactEntryRequest,
-    ticket: &Ticket,
+    record: &TicketRecord,
     content: &EntryRecord,
 ) -> Result<RedactionJob, Refusal> {
     let entry = content.entry();
     require(entry.kind() == EntryKind::Comment, "sequence", "must be a message or a note")?;
-    if !may_redact(caller, ticket, entry) {
-        return Err(permission_denied("a colleague has this ticket; ask them or a supervisor"));
+    if !may_redact(caller, record) {
+        let message =
+            "a colleague has this ticket, or you have taken it from one; ask a supervisor";
+        return Err(permission_denied(message).with("cause", "colleaguesTicket"));
     }
     let is_empty = request.texts.is_empty() && request.attachment_ids.is_empty();
     require(!is_empty, "texts", "or attachment_ids is required")?;
@@ -65,7 +68,7 @@ pub async fn redaction(
         let missing = || field_invalid("attachment_ids", "must be files of the entry");
         job.files.push(file.ok_or_else(missing)?.clone());
     }
-    let body = timeline::read_body(context, &content.owner_in(ticket), content).await?;
+    let body = timeline::read_body(context, &content.owner_in(record.ticket()), content).await?;
     let texts = request.texts.clone();
     let entry = entry.clone();
     let check = move || texts.iter().try_for_each(|text| check_text(text, &entry, &body));
@@ -120,30 +123,4 @@ pub fn change_note(
     };
     fields::update_note(content, &latest);
     Ok(job)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn agent_redacts_in_a_colleagues_ticket_only_their_own_reply() {
-        let caller =
-            |role: Role| Principal { role: role.into(), name: "ana".into(), ..Default::default() };
-        let ticket = |assignee: &str| Ticket { assignee: assignee.into(), ..Ticket::default() };
-        let message = TicketEntry { actor_kind: ActorKind::Customer.into(), ..Default::default() };
-        let own = TicketEntry {
-            actor_kind: ActorKind::Staff.into(),
-            actor: "ana".into(),
-            public: true,
-            ..Default::default()
-        };
-        assert!(may_redact(&caller(Role::Agent), &ticket(""), &message));
-        assert!(may_redact(&caller(Role::Agent), &ticket("ana"), &message));
-        assert!(may_redact(&caller(Role::Agent), &ticket("ben"), &own));
-        assert!(!may_redact(&caller(Role::Agent), &ticket("ben"), &message));
-        let note = TicketEntry { public: false, ..own };
-        assert!(!may_redact(&caller(Role::Agent), &ticket("ben"), &note));
-        assert!(may_redact(&caller(Role::Supervisor), &ticket("ben"), &message));
-    }
 }

@@ -45,6 +45,14 @@ fn visibility_through(
     }
 }
 
+/// Refuses an API key that may not read tickets, because it could have their mail sent to itself.
+pub(crate) fn require_may_choose_recipients(caller: &Principal) -> Result<(), Refusal> {
+    if caller.role() == Role::Integration && !caller.has_scope("tickets:read") {
+        return Err(permission_denied("choosing recipients needs the scope tickets:read"));
+    }
+    Ok(())
+}
+
 impl Service {
     /// Returns a ticket that the caller may see, and its cell.
     pub(crate) async fn visible(&self, id: &str, caller: &Principal) -> Result<Located, Refusal> {
@@ -186,15 +194,18 @@ impl Service {
         {
             return Ok((RequestVisibility::Hidden, false));
         }
-        let known = self.profile(identity).await?.map(|profile| profile.identities);
-        for other in known.as_deref().unwrap_or_default() {
+        let Some(profile) = self.profile(identity).await? else {
+            return Ok((visibility, false));
+        };
+        for other in &profile.identities {
             match self.request_visibility(caller, other).await? {
+                RequestVisibility::Visible if profile.claimed.contains(other) => {}
                 RequestVisibility::Visible => return Ok((RequestVisibility::Visible, true)),
                 RequestVisibility::Hidden => visibility = RequestVisibility::Hidden,
                 RequestVisibility::NoRequests => {}
             }
         }
-        Ok((visibility, known.is_some()))
+        Ok((visibility, true))
     }
 
     /// Returns true if other addresses of the same mailbox, such as `ann@` for `ann+x@`, have made
@@ -221,8 +232,7 @@ impl Service {
     }
 
     /// Refuses a reply or a forward that adds a customer whose requests are hidden from the caller.
-    /// An address without requests, such as a colleague's, can always be added. An API key that
-    /// may not read tickets writes only to the customer, because a reply quotes the ticket's mail.
+    /// An address without requests, such as a colleague's, can always be added.
     pub(crate) async fn check_added_recipients(
         &self,
         record: &TicketRecord,
@@ -230,15 +240,14 @@ impl Service {
         caller: &Principal,
     ) -> Result<(), Refusal> {
         let ticket = record.ticket();
-        let is_write_only = caller.role() == Role::Integration && !caller.has_scope("tickets:read");
-        if (sees_everything(caller) && !is_write_only) || ticket.channel() != TicketChannel::Email {
+        if !mail.to.is_empty() || !mail.cc.is_empty() || !mail.bcc.is_empty() {
+            require_may_choose_recipients(caller)?;
+        }
+        if sees_everything(caller) || ticket.channel() != TicketChannel::Email {
             return Ok(());
         }
         let thread = record.mail();
         let recipients = mail.recipients(&self.own_addresses()?)?;
-        if is_write_only && recipients.all().any(|address| *address != ticket.customer) {
-            return Err(permission_denied("choosing recipients needs the scope tickets:read"));
-        }
         let addresses = Vec::from_iter(recipients.all().cloned());
         for customer in addresses {
             if customer == ticket.customer

@@ -291,7 +291,9 @@ fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<()
         &request.note,
     );
     announce(edit, "compensation.decided", &found);
-    edit.notify(NotificationKind::ApprovalDecided, &[found.requested_by]);
+    if edit.may_remind(&found.requested_by) {
+        edit.notify(NotificationKind::ApprovalDecided, &[found.requested_by]);
+    }
     Ok(())
 }
 
@@ -311,6 +313,10 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
     check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
     let numbers = Vec::from_iter(edit.ticket.follow_ups.iter().map(|other| other.number));
     let number = next_number(edit, "follow-ups", &numbers)?;
+    // In a private queue, a follow-up reaches only a user who sees the ticket when it is due.
+    if edit.policy.is_private(&edit.ticket.queue) {
+        edit.involve(&user);
+    }
     edit.ticket.follow_ups.push(v1::TicketFollowUp {
         number,
         due_wall_ms: request.due_wall_ms,

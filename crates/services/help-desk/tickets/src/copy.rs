@@ -503,6 +503,7 @@ impl Copier<'_, '_> {
             PieceKind::Joined => {
                 // An agent has started this conversation, which takes the latest request up again.
                 if self.cursor.observed.is_none() && is_started_by_staff(self.conversation) {
+                    edit.note_non_owner();
                     edit.reopen();
                 }
                 edit.follow_agent(&piece.author.name);

@@ -101,6 +101,7 @@ async fn origin(
             customer: parent.customer,
             customer_name: parent.customer_name,
             customer_level: parent.customer_level,
+            customer_tags: parent.customer_tags,
             language: parent.language,
             queue: parent.queue,
             site: parent.site,
@@ -138,7 +139,18 @@ async fn create(
     ticket.subject.clone_from(&request.subject);
     ticket.external_id.clone_from(&request.external_id);
     ticket.internal |= request.internal;
-    service.personalize(&mut ticket, &request.customer_name, &request.language).await;
+
+    // `origin` has checked that the caller may contact a customer that they name. A parent or a
+    // conversation can be a forged mail, which must show nothing of the profile.
+    let identity = ticket.identity();
+    let shows_customer =
+        !identity.customer.is_empty() && Box::pin(service.sees_customer(caller, &identity)).await;
+    if shows_customer || !request.customer.is_empty() {
+        service.personalize(&mut ticket, &request.customer_name, &request.language).await;
+    } else {
+        set_name_and_language(&mut ticket, &request.customer_name, &request.language);
+    }
+
     service.connect(&mut ticket)?;
     service.look_up_reach(&mut ticket).await;
     let message = Box::pin(service.admit_message(request, &mut ticket, home, caller)).await?;
@@ -146,9 +158,6 @@ async fn create(
     if policy.is_private(&ticket.queue) {
         changes.queue.get_or_insert(ticket.queue.clone());
     }
-    let identity = ticket.identity();
-    let shows_customer =
-        !identity.customer.is_empty() && Box::pin(service.sees_customer(caller, &identity)).await;
     update::check_fit(&policy, &ticket, &changes)?;
     // A form sends an empty description.
     let description = request.description.as_ref();
@@ -184,6 +193,15 @@ async fn create(
     Ok(v1::CreateTicketResponse { ticket: Some(ticket) })
 }
 
+/// Sets the customer's name and language, except for one that is empty.
+fn set_name_and_language(ticket: &mut Ticket, name: &str, language: &str) {
+    for (value, given) in [(&mut ticket.customer_name, name), (&mut ticket.language, language)] {
+        if !given.is_empty() {
+            *value = one_line(given, limits::SHORT_BYTES_MAX);
+        }
+    }
+}
+
 /// Returns a service's description of a ticket as a note, unless it is blank.
 fn note_of(new: &NewTicket) -> Option<Comment> {
     let text = truncate(&new.description, COMMENT_BYTES_MAX).to_owned();
@@ -210,12 +228,7 @@ impl Service {
     /// Sets the name and the language that are given. The customer's profile supplies a
     /// language and a level that the ticket lacks.
     pub(crate) async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
-        for (value, given) in [(&mut ticket.customer_name, name), (&mut ticket.language, language)]
-        {
-            if !given.is_empty() {
-                *value = one_line(given, limits::SHORT_BYTES_MAX);
-            }
-        }
+        set_name_and_language(ticket, name, language);
         let language = self.add_level_and_tags(ticket, ProfileRead::Whole).await;
         if ticket.language.is_empty() && !ticket.internal {
             ticket.language = language;

@@ -109,6 +109,7 @@ impl Edit<'_> {
         let is_reply = entry.kind() == EntryKind::Comment && entry.actor_kind() == ActorKind::Staff;
         if is_reply && (is_stuck || has_remark) && !is_held_again {
             let author = self.policy.user(&entry.actor).map(|user| user.name);
+            let author = author.filter(|author| self.may_remind(author));
             let users = [author.unwrap_or_default(), self.ticket.assignee.clone()];
             self.notify(NotificationKind::Undelivered, &users);
         }

@@ -30,7 +30,7 @@ use crate::v1::{
 };
 
 pub(crate) const CONVERSATIONS_MAX: usize = 20;
-const INVOLVED_MAX: usize = 50;
+pub(crate) const INVOLVED_MAX: usize = 50;
 pub(crate) const APPLIED_MAX: usize = 64;
 
 /// Who makes a change.
@@ -151,6 +151,8 @@ pub(crate) struct Edit<'a> {
     pub(crate) followed_queue: String,
     /// True if the conversation must be given the assignee and the queue even so.
     pub(crate) reassigns: bool,
+    /// The user who makes this edit, if the ticket was a colleague's before it.
+    pub(crate) non_owner: Option<String>,
     /// The record as it was read, or `None` for a new ticket.
     read: Option<Stored<TicketRecord>>,
     pub(crate) notifications: Vec<Notification>,
@@ -172,6 +174,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn new(policy: &'a Policy, read: Stored<TicketRecord>, actor: Actor) -> Self {
         let mut edit = Self::resume(policy, read, actor);
         edit.now_ms = policy.now_ms;
+        edit.note_non_owner();
         edit.advance_sla();
         edit
     }
@@ -237,6 +240,7 @@ impl<'a> Edit<'a> {
             followed_assignee: ticket.assignee.clone(),
             followed_queue: ticket.queue.clone(),
             reassigns: false,
+            non_owner: None,
             ticket,
             clock: record.clock.take().unwrap_or_default(),
             past_waits: Vec::new(),
@@ -608,6 +612,7 @@ impl<'a> Edit<'a> {
         self.conclude_undo(before.as_ref());
         self.settle_clock();
         let release_ms = self.plan_release(before.as_ref());
+        self.conclude_taking();
         self.plan_conversations();
         self.plan_mail();
         let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };

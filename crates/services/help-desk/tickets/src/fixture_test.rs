@@ -10,6 +10,7 @@ use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use requests::methods::{BoundHandlers as _, Handlers};
+use service_kit::StaffDirectory as _;
 use service_kit::testing::{FixedStaff, WithoutAccount};
 use service_kit::{
     Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, CustomerProfile, Customers,
@@ -49,6 +50,31 @@ const STAFF: FixedStaff = FixedStaff(&[
     ("sue", Role::Supervisor),
     ("root", Role::Admin),
 ]);
+
+/// [`STAFF`], with the queues to which a test has limited its supervisors.
+#[derive(Default)]
+pub(crate) struct Directory(Mutex<BTreeMap<String, Vec<String>>>);
+
+impl Directory {
+    /// Limits a supervisor to a queue, and returns their principal.
+    pub(crate) fn limit(&self, name: &str, queue: &str) -> Principal {
+        self.0.lock().insert(name.to_owned(), vec![queue.to_owned()]);
+        self.limited_principal(name).unwrap().unwrap()
+    }
+}
+
+impl service_kit::StaffDirectory for Directory {
+    fn list(&self) -> Result<Vec<service_kit::StaffUser>, Refusal> {
+        STAFF.list()
+    }
+    fn get(&self, name: &str) -> Result<Option<service_kit::StaffUser>, Refusal> {
+        STAFF.get(name)
+    }
+    fn limited_principal(&self, name: &str) -> Result<Option<Principal>, Refusal> {
+        let queues = self.0.lock().get(name).cloned().unwrap_or_default();
+        Ok(STAFF.limited_principal(name)?.map(|user| Principal { queues, ..user }))
+    }
+}
 
 /// The other services. The accounts `mail-*` and [`MESSENGER`] have adapters. `mail-us` is a verified
 /// identity of Ann on `web-us`, and Zoe has a merged profile.
@@ -129,6 +155,11 @@ impl Customers for Others {
         if *identity == address("web-us", "vera") {
             let verified = vec![address("mail-de", VERA), address("mail-us", VERA)];
             return Ok(Some(CustomerProfile { verified, ..CustomerProfile::default() }));
+        }
+        if *identity == address("web-us", "kim") {
+            let claimed = vec![address("web-us", "accomplice")];
+            let identities = [vec![identity.clone()], claimed.clone()].concat();
+            return Ok(Some(CustomerProfile { identities, claimed, ..CustomerProfile::default() }));
         }
         let merged = ["web-us", "mail-us", "mail-de"].map(|account| address(account, "zoe"));
         if merged.contains(identity) {
@@ -222,6 +253,7 @@ pub(crate) struct Fixture {
     pub(crate) api: Arc<Api>,
     pub(crate) service: Shared,
     pub(crate) others: Arc<Others>,
+    pub(crate) directory: Arc<Directory>,
     pub(crate) engine: Arc<Engine>,
     /// The same node, for its inbox streams.
     pub(crate) node: Node,
@@ -263,10 +295,11 @@ impl Fixture {
         node.cluster.place_accounts("-de", &[2]);
         let others = Arc::new(Others::default());
         provide!(node, others, [calls, channels, customers, files, kept_files]);
-        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let directory = Arc::new(Directory::default());
+        crate::register(&node.context, &mut node.registry, directory.clone());
         node.start_runner();
         let engine = Arc::new(Engine::new(node.memory.clone(), node.context.env.clock.clone()));
-        let service = Arc::new(Service::new(node.context.clone(), Arc::new(STAFF)));
+        let service = Arc::new(Service::new(node.context.clone(), directory.clone()));
         let api = Arc::new(Api {
             engine: (Handlers::new(&[declare_reads, declare_writes]), engine.clone()),
             service: (Handlers::new(crate::HANDLERS), service.clone()),
@@ -280,6 +313,7 @@ impl Fixture {
             engine,
             handlers: Handlers::new(crate::HANDLERS),
             others,
+            directory,
         }
     }
 

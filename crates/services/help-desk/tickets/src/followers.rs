@@ -23,14 +23,15 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 });
 
 impl Edit<'_> {
-    /// Returns those of `users` who are enabled, and may see the ticket as it is now.
-    fn with_access(&self, users: &[String]) -> Vec<String> {
+    /// Returns true if a user is enabled, and may see the ticket as it is now.
+    pub(crate) fn has_access(&self, user: &str) -> bool {
         let audience = self.record.audience_of(&self.ticket);
-        let may_see = |user: &&String| {
-            let found = self.policy.staff.limited_principal(user);
-            matches!(found, Ok(Some(principal)) if self.policy.admits(&principal, &audience))
-        };
-        users.iter().filter(may_see).cloned().collect()
+        let found = self.policy.staff.limited_principal(user);
+        matches!(found, Ok(Some(principal)) if self.policy.admits(&principal, &audience))
+    }
+
+    fn with_access(&self, users: &[String]) -> Vec<String> {
+        users.iter().filter(|user| self.has_access(user)).cloned().collect()
     }
 
     fn set_following(&mut self, is_following: bool) -> Result<(), Refusal> {

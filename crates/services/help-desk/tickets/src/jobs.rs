@@ -182,7 +182,7 @@ impl Jobs {
                 return Ok(false);
             };
             let user = edit.policy.eligible(&due.user, &edit.ticket.account).map(|user| user.name);
-            let user = user.filter(|user| !edit.policy.keeps_out(&edit.ticket.queue, user));
+            let user = user.filter(|user| edit.may_remind(user));
             move_follow_up(edit, job.number, TicketFollowUpState::Started);
             if !edit.ticket.is_workable() && edit.require_editable().is_ok() {
                 edit.reopen();

@@ -109,6 +109,8 @@ mod node_test;
 mod notifications;
 #[cfg(test)]
 mod notifications_test;
+#[cfg(test)]
+mod own_acts_test;
 mod owner;
 #[cfg(test)]
 mod owner_test;

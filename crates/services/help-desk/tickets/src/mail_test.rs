@@ -544,14 +544,33 @@ async fn answers_come_from_the_address_that_was_written_to_and_go_to_none_of_our
 async fn key_that_may_not_read_tickets_writes_only_to_the_customer() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
-    for (scopes, recipient, refusal) in [
-        (list(&["tickets:write"]), EVE, Some(ErrorReason::PermissionDenied)),
-        (list(&["tickets:write"]), ANN, None),
-        (list(&["tickets:write", "tickets:read"]), EVE, None),
+    for (scopes, mail, refusal) in [
+        (&["tickets:write"][..], to(&[EVE]), Some(ErrorReason::PermissionDenied)),
+        // Success would confirm a guess of the customer's address.
+        (&["tickets:write"], to(&[ANN]), Some(ErrorReason::PermissionDenied)),
+        (&["tickets:write"], None, None),
+        (&["tickets:write", "tickets:read"], to(&[EVE]), None),
     ] {
-        let role = Role::Integration.into();
-        let key = Principal { role, name: "erp".to_owned(), scopes, ..Default::default() };
-        let reply = ReplyToTicketRequest { mail: to(&[recipient]), ..answer(&id, Status::Open) };
-        assert_eq!(fixture.call_as(key, reply).await.err(), refusal, "{recipient}");
+        let reply = ReplyToTicketRequest { mail: mail.clone(), ..answer(&id, Status::Open) };
+        assert_eq!(fixture.call_as(key_with(scopes), reply).await.err(), refusal, "{mail:?}");
     }
+}
+
+fn key_with(scopes: &[&str]) -> Principal {
+    let role = Role::Integration.into();
+    Principal { role, name: "erp".to_owned(), scopes: list(scopes), ..Default::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_may_not_read_tickets_copies_no_one_by_a_merge() {
+    let fixture = Fixture::start();
+    let merge = MergeTicketsRequest {
+        ticket_id: deliver(&fixture, EVE, "mail:e", mail(EVE, "mine", |_| {})).await,
+        into_ticket_id: deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await,
+        copy_sender: true,
+        ..Default::default()
+    };
+    let refused = fixture.call_as(key_with(&["tickets:write"]), merge.clone()).await;
+    assert_eq!(refused.err(), Some(ErrorReason::PermissionDenied));
+    fixture.call_as(key_with(&["tickets:write", "tickets:read"]), merge).await.unwrap();
 }

@@ -19,6 +19,7 @@ use ticket_records::entities::{Dimension, entries_from, parts, parts_prefix};
 use ticket_records::model::{Policy, label, push_recent};
 use ticket_records::start::{DEFAULT_SUBJECT, split_record, subject_of};
 
+use crate::access::require_may_choose_recipients;
 use crate::edit::{Actor, Edit};
 use crate::link::REDIRECTS_MAX;
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
@@ -150,6 +151,8 @@ impl Edit<'_> {
 
     /// Takes over one entry of a ticket that was merged into this one.
     fn absorb(&mut self, source: &TicketRecord, content: &EntryRecord) {
+        // This commits with the first copy, which could otherwise be redacted before the last.
+        source.taken_by.iter().for_each(|user| self.mark_taken_by(user));
         let entry = content.entry();
         if entry.sequence == source.merge_sequence {
             return self.absorb_request(source, content);
@@ -401,6 +404,9 @@ async fn merge(
     call: &ForwardCall,
 ) -> Result<v1::MergeTicketsResponse, Refusal> {
     let caller = principal(call)?;
+    if request.copy_sender {
+        require_may_choose_recipients(caller)?;
+    }
     let (cell, id) = service.locate(&request.ticket_id)?;
     let rule = || async {
         let (_, source) = service.visible(&id, caller).await?;
@@ -463,6 +469,7 @@ async fn split(
         let queue = policy.is_private(&old.queue).then(|| old.queue.clone());
         let changes = TicketChanges { queue, ..TicketChanges::default() };
         let mut edit = Edit::create(&policy, record, &changes, actor);
+        source.non_owner.iter().for_each(|user| edit.mark_taken_by(user));
         edit.writes = service.finish(source)?.0;
         let mut copy = copy_of(&content, &old, &edit.ticket);
         edit.start_thread(&mut copy);

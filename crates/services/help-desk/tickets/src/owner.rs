@@ -2,16 +2,19 @@
 //!
 //! Invariant: only a person, a rule or the [absence policy](crate::absence) changes the assignee.
 //! An accept, a pick and a transfer are a person's acts. A lost session is not.
+//!
+//! Invariant: a user who ends a colleague's hold on a ticket, by any change or by a rule that the
+//! change runs, is in `TicketRecord.taken_by` from the same commit on.
 
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
 use service_kit::{not_allowed, principal};
-use ticket_records::model::user_of;
+use ticket_records::model::{push_recent, user_of};
 
-use crate::edit::{Actor, Edit, require_editable};
+use crate::edit::{Actor, Edit, INVOLVED_MAX, require_editable};
 use crate::follow::{is_declined, taken};
-use crate::v1::{self, ActorKind, NotificationKind, TicketChanges};
+use crate::v1::{self, ActorKind, NotificationKind, TicketChanges, TicketStatus};
 use crate::{Service, Shared};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
@@ -41,6 +44,9 @@ impl Edit<'_> {
         self.routing.assigned_wall_ms = now_ms;
         self.routing.assigned_control_revision = self.policy.control.0.revision();
         self.routing.claimed_wall_ms = if name == self.actor.user { now_ms } else { 0 };
+        if self.actor.kind == ActorKind::Staff && name != self.actor.user {
+            self.record.taken_by.retain(|user| *user != name);
+        }
         self.routing.is_dormant &= !name.is_empty() || self.ticket.assignee.is_empty();
         self.ticket.released = false;
         self.ticket.assignee = name;
@@ -61,6 +67,25 @@ impl Edit<'_> {
         self.followed_assignee.clone_from(&name);
         self.set_assignee(name, display_name);
         self.log_changes(&before);
+    }
+
+    /// Remembers the actor if they are about to change a ticket that a colleague has.
+    pub(crate) fn note_non_owner(&mut self) {
+        if self.actor.kind == ActorKind::Staff && self.ticket.is_held_by_other(&self.actor.user) {
+            self.non_owner = Some(self.actor.user.clone());
+        }
+    }
+
+    /// Records it if this edit has taken the ticket from a colleague, and has given it to no other.
+    pub(crate) fn conclude_taking(&mut self) {
+        let Some(user) = self.non_owner.take() else { return };
+        if self.ticket.status() == TicketStatus::Merged || !self.ticket.is_held_by_other(&user) {
+            self.mark_taken_by(&user);
+        }
+    }
+
+    pub(crate) fn mark_taken_by(&mut self, user: &str) {
+        push_recent(&mut self.record.taken_by, user, INVOLVED_MAX);
     }
 
     /// Tells a user that the ticket is no longer theirs, unless this edit notifies them anyway.
@@ -87,7 +112,7 @@ impl Service {
         };
         let record = self.read(id).await?.1.value;
         let ticket = record.ticket();
-        if open.asynchronous && !ticket.is_unassigned() && ticket.assignee != caller.name {
+        if open.asynchronous && ticket.is_held_by_other(&caller.name) {
             return Err(taken());
         }
         if caller.agent.is_empty() {
@@ -126,7 +151,7 @@ async fn pick(
         }
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
-        if edit.ticket.assignee != user && !edit.ticket.is_unassigned() {
+        if edit.ticket.is_held_by_other(&user) {
             return Err(taken());
         }
         edit.apply(&TicketChanges { assignee: Some(user.clone()), ..TicketChanges::default() });

@@ -1,7 +1,8 @@
 //! What follows when a ticket is in a private queue.
 //!
 //! Invariants: a move into a private queue takes the ticket's sub-tasks and notifications along. A
-//! person who assigns or mentions someone who cannot see the ticket gets an error.
+//! person who assigns or mentions someone who cannot see the ticket gets an error. What a user did
+//! before the move, such as scheduling a follow-up, does not involve them again.
 
 use proto_api::v1::Refusal;
 use service_kit::{Entity as _, Order, Scan, Transaction, retry_on_conflict};
@@ -46,6 +47,12 @@ impl Edit<'_> {
             let job = self.job(JobKind::SpreadPrivacy);
             self.writes.put(&job);
         }
+    }
+
+    /// Returns true unless the ticket is private, and a user no longer sees it. Telling them what
+    /// became of their earlier act would show it to them again.
+    pub(crate) fn may_remind(&self, user: &str) -> bool {
+        !self.policy.is_private(&self.ticket.queue) || self.has_access(user)
     }
 
     /// Moves a public sub-task into its parent's queue if that is private. Returns true if it has.

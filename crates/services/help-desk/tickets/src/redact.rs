@@ -32,8 +32,7 @@ async fn redact(
         let (_, found) = service.visible(&id, caller).await?;
         let read = service.entry(cell, &id, given.sequence).await?;
         let content = read.ok_or_else(|| not_found("entry", &given.sequence.to_string()))?.value;
-        let job =
-            request::redaction(context, caller, given, found.value.ticket(), &content).await?;
+        let job = request::redaction(context, caller, given, &found.value, &content).await?;
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.log(EntryKind::Redacted, "").number = given.sequence;

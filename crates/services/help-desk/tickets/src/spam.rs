@@ -9,8 +9,13 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
 use service_kit::block_list::{Blocked, phone_digits, visitor_network};
-use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal};
+use service_kit::{
+    Address, CELL_WAIT, CONTROL_GROUP, CustomerAccess, DAY_MS, Entity as _, Order, Scan,
+    Transaction, not_allowed, principal,
+};
+use ticket_records::entities::{Dimension, alias_key, base_of, customer_key};
 use ticket_records::model::{self, is_supervisor};
+use tokio::time::timeout;
 
 use crate::edit::{Actor, Edit, require_editable};
 use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
@@ -166,6 +171,45 @@ impl Service {
         store.write(call, CONTROL_GROUP, &request_id, rule).await
     }
 
+    /// Returns true if a ticket's customer may be blocked because of it.
+    ///
+    /// Staff can put any address on a ticket, and anyone can put one on a mail. Most spam proves no
+    /// sender, though, so such a mail blocks an address unless that is known to be a customer's.
+    async fn is_attributable(&self, record: &TicketRecord) -> bool {
+        if record.customer_access() == CustomerAccess::FromCustomer {
+            return true;
+        }
+        if !record.began_with_mail() {
+            return false;
+        }
+        let lookup = timeout(CELL_WAIT, self.has_proven_request(&record.ticket().customer)).await;
+        matches!(lookup, Ok(Ok(false)))
+    }
+
+    /// Returns true if a mail address, or an alias that a block of it covers, has made a request to
+    /// any mailbox with proof.
+    async fn has_proven_request(&self, address: &str) -> Result<bool, Refusal> {
+        let channels = self.context.links.channels.get()?;
+        let config = self.context.routing_config()?;
+        let mut mailboxes = Vec::from_iter(config.channel_accounts.keys().map(ToString::to_string));
+        mailboxes.retain(|account| channels.info(account).is_some_and(|info| info.is_email));
+
+        for account in mailboxes {
+            let base = base_of(&Address { account, customer: address.to_owned() });
+            let prefix = Dimension::Customer(&customer_key(&base)).prefix();
+            let own = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+            let aliases = Scan::index_key(TicketRecord::KIND, &alias_key(&base));
+            for scan in [own, aliases] {
+                let found = self.context.scan_account::<TicketRecord>(&base.account, scan).await?;
+                let mut accesses = found.iter().map(|found| found.value.customer_access());
+                if accesses.any(|access| access == CustomerAccess::FromCustomer) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Marks one ticket, and returns true if its sender is blocked.
     async fn mark_one(
         &self,
@@ -182,7 +226,10 @@ impl Service {
         }
         let channels = self.context.links.channels.get()?;
         let is_allowed = channels.always_allows(&ticket.identity());
-        let block = entry_for(&found.value, request.block(), caller).filter(|_| !is_allowed);
+        let mut block = entry_for(&found.value, request.block(), caller).filter(|_| !is_allowed);
+        if block.is_some() && !Box::pin(self.is_attributable(&found.value)).await {
+            block = None;
+        }
         if let Some(block) = &block {
             self.block_sender(cell, block, request, call).await?;
         }

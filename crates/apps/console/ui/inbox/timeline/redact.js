@@ -48,6 +48,7 @@ function RedactDialog({ ticketId, row: { entry }, message, selected, onClose }) 
       attachmentIds: fileIds,
     };
     const { complete, hasHiddenTickets } = await write("TicketService/RedactEntry", request).catch((error) => {
+      if (error.metadata?.cause === "colleaguesTicket") throw new ApiError({ message: t("redactColleague") });
       throw error.metadata?.field === "texts" ? new ApiError({ message: t("redactNotFound") }) : error;
     });
     if (hasHiddenTickets) toast(t("redactHiddenTickets"), "bad");
@@ -122,8 +123,7 @@ export function redactionItems({ ticketId, assignee, released }, row) {
   if (!message || entry?.deleted) return [];
   const target = { ticketId, row, message };
   const isOwnNote = message.isNote && isOwn(row);
-  const isOwnReply = isOwn(row) && (entry ? entry.public : !message.isNote);
-  const mayRedact = hasRole("ROLE_SUPERVISOR") || !assignee || released || assignee === me().name || isOwnReply;
+  const mayRedact = hasRole("ROLE_SUPERVISOR") || !assignee || released || assignee === me().name;
   return [
     isOwnNote && { label: t("editNote"), icon: "pencil", onSelect: () => askForNoteText(target) },
     isOwnNote && { label: t("deleteNote"), icon: "trash-2", onSelect: () => askToDeleteNote(target) },
