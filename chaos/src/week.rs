@@ -155,7 +155,7 @@ impl Week<'_> {
         result.inspect_err(|error| self.office().violation(format!("{step}: {error:#}"))).ok()
     }
 
-    /// Returns how long a site is slow or dead, and how long a channel is down.
+    /// Returns how long a site is slow or dead, and how long a link or a channel is down.
     fn fault_duration(&self) -> Duration {
         Duration::from_secs_f64(self.scenario.after_s)
     }

@@ -20,6 +20,8 @@ use crate::wan::Link;
 const SLOW_DELAY_US: u64 = 100_000;
 const SLOW_LOSS_PPM: u32 = 10_000;
 const SLOW_SYNC_MS: f64 = 50.0;
+/// The time that the nodes have to route around a broken link.
+const REROUTE_TIME: Duration = Duration::from_secs(15);
 /// Twice the default of `drain.deadline_ms`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(16);
 /// The time in which a killed process has certainly exited.
@@ -49,6 +51,9 @@ impl Week<'_> {
     ) -> anyhow::Result<()> {
         self.operator.set_site_in_trouble(true);
         let repaired = match fault {
+            Fault::BrokenLink { from, to, is_one_way } => {
+                self.break_link(from, to, is_one_way, servers).await
+            }
             Fault::SlowSite(site) => self.slow_down(site, servers).await,
             Fault::LostSite { site, is_silent } => self.lose(site, is_silent, servers).await,
             Fault::RollingRestart(first) => self.restart_all(first, servers).await,
@@ -59,6 +64,30 @@ impl Week<'_> {
 
     fn selector(&self, site: usize) -> NodeSelector {
         NodeSelector::Site(self.scenario.sites[site].clone())
+    }
+
+    async fn break_link(
+        &self,
+        from: usize,
+        to: usize,
+        is_one_way: bool,
+        servers: &mut Servers<'_>,
+    ) -> anyhow::Result<()> {
+        let ledger = self.ledger();
+        ledger.event_began("broken link");
+        servers.network.change_link(from, to, |link| link.is_cut = true);
+        servers.network.change_link(to, from, |link| link.is_cut = !is_one_way);
+        let broken_us = ledger.now_us();
+
+        // Once the nodes have routed around the link, it excuses no failed command.
+        sleep(REROUTE_TIME).await;
+        self.operator.set_site_in_trouble(false);
+        sleep(self.fault_duration().saturating_sub(REROUTE_TIME)).await;
+
+        ledger.broken(Subject::Cluster, broken_us..ledger.now_us());
+        servers.injector.heal()?;
+        ledger.event_ended("broken link");
+        Ok(())
     }
 
     async fn slow_down(&self, site: usize, servers: &mut Servers<'_>) -> anyhow::Result<()> {

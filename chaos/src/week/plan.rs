@@ -1,8 +1,8 @@
 //! The order of the week's events, which follows from the seed.
 //!
-//! The week has four days. On three of them a site is slow, is lost, or all nodes restart. Each of
-//! those uses up the cluster's redundancy, so no two share a day. Every other event falls on any day
-//! and at any time of it, and so overlaps with them and with each other.
+//! The week has four days. On each, a link breaks, a site is slow, a site is lost, or all nodes restart.
+//! Each of those uses up the cluster's redundancy, so no two share a day. Every other event falls on
+//! any day and at any time of it, and so overlaps with them and with each other.
 
 use std::fmt::{self, Display};
 
@@ -13,6 +13,12 @@ use super::ledger::Channel;
 /// What happens to the servers. A site is an index into the scenario's sites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
+    /// No packet passes from one site's node to another's and, unless it is one-way, none back.
+    BrokenLink {
+        from: usize,
+        to: usize,
+        is_one_way: bool,
+    },
     SlowSite(usize),
     /// A site is killed and later replaced. If it is silent, no connection is reset.
     LostSite {
@@ -40,6 +46,7 @@ pub(super) enum Event {
 /// The events that may overlap.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Day {
+    /// Absent if an earlier fault could not be repaired.
     pub(super) fault: Option<Fault>,
     /// Each event, with its start as a share of the fault's duration.
     pub(super) events: Vec<(f64, Event)>,
@@ -60,13 +67,15 @@ pub(super) fn days(seed: u64, sites: usize) -> Vec<Day> {
     let random = Random::from_seed(seed);
     let below = |bound: usize| random.below(bound as u64) as usize;
     let provider = || [Channel::Messenger, Channel::Mail][below(2)];
+    let from = below(sites);
+    let to = (from + 1 + below(sites - 1)) % sites;
     let faults = [
-        None,
-        Some(Fault::SlowSite(below(sites))),
-        Some(Fault::LostSite { site: below(sites), is_silent: below(2) == 0 }),
-        Some(Fault::RollingRestart(below(sites))),
+        Fault::BrokenLink { from, to, is_one_way: seed.is_multiple_of(2) },
+        Fault::SlowSite(below(sites)),
+        Fault::LostSite { site: below(sites), is_silent: below(2) == 0 },
+        Fault::RollingRestart(below(sites)),
     ];
-    let mut days = Vec::from(faults.map(|fault| Day { fault, events: Vec::new() }));
+    let mut days = Vec::from(faults.map(|fault| Day { fault: Some(fault), events: Vec::new() }));
     days.sort_by_cached_key(|_| random.next_u64());
     for event in [
         Event::Surge(below(sites)),
@@ -80,13 +89,6 @@ pub(super) fn days(seed: u64, sites: usize) -> Vec<Day> {
         // Squaring favors the moments just after the fault.
         let start = (below(100) as f64 / 100.0).powi(2);
         days[below(faults.len())].events.push((start, event));
-    }
-    // Without a fault, nothing would happen before a day's first event.
-    for day in days.iter_mut().filter(|day| day.fault.is_none()) {
-        let first = day.events.iter().map(|(start, _)| *start).fold(1.0, f64::min);
-        for (start, _) in &mut day.events {
-            *start -= first;
-        }
     }
     days
 }
@@ -117,8 +119,9 @@ mod tests {
         for (position, week) in weeks.iter().enumerate() {
             let events = week.iter().flat_map(|day| &day.events);
             assert_eq!(BTreeSet::from_iter(events.map(|(_, event)| event.to_string())).len(), 7);
-            assert_eq!(week.iter().filter_map(|day| day.fault).count(), 3);
-            assert!(week.iter().any(|day| day.fault.is_some() && !day.events.is_empty()));
+            assert_eq!(week.iter().filter_map(|day| day.fault).count(), 4);
+            let is_link = |fault| matches!(fault, Fault::BrokenLink { from, to, .. } if from != to);
+            assert!(week.iter().filter_map(|day| day.fault).any(is_link));
             assert!(!weeks[..position].contains(week));
         }
         assert_eq!(days(1, 3), weeks[0]);
