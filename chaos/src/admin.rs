@@ -25,6 +25,8 @@ pub(crate) struct Admin {
     pub(crate) http: reqwest::Client,
     pub(crate) nodes: Vec<String>,
     pub(crate) token: String,
+    /// How long a failed call is repeated.
+    pub(crate) patience: Duration,
 }
 
 impl Admin {
@@ -35,6 +37,7 @@ impl Admin {
             http: outbound::http::client(env, "", "", AddressPolicy::Any).await?.build()?,
             nodes: cluster.addresses(),
             token: cluster.token.clone(),
+            patience: PATIENCE,
         })
     }
 
@@ -64,7 +67,7 @@ impl Admin {
         request: Value,
         if_missing: Option<Value>,
     ) -> anyhow::Result<Value> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + self.patience;
         let mut attempts = 0;
         loop {
             let node = &self.nodes[attempts % self.nodes.len()];
@@ -99,7 +102,12 @@ impl Admin {
 
     /// Creates an agent's user, and returns a connection with their token.
     pub(crate) async fn add_agent(&self, name: &str) -> anyhow::Result<Self> {
-        let user = json!({"name": name, "role": "ROLE_AGENT", "password": AGENT_PASSWORD});
+        self.add_user(name, "ROLE_AGENT").await
+    }
+
+    /// Like `add_agent`, for any role.
+    pub(crate) async fn add_user(&self, name: &str, role: &str) -> anyhow::Result<Self> {
+        let user = json!({"name": name, "role": role, "password": AGENT_PASSWORD});
         self.change("auth.v1.UserService/AddUser", user).await?;
         let credentials = json!({"name": name, "password": AGENT_PASSWORD});
         let session = self.call("auth.v1.AuthService/SignIn", credentials).await?;

@@ -11,7 +11,8 @@
 //! In the channel scenarios, the customers write through a fake provider (`channels`). The inbox
 //! scenario adds a mailbox, and agents who work on its tickets (`inbox`). The voice scenarios add
 //! Asterisk and phone calls (`voice`). A scenario that moves data between nodes starts with
-//! `initial_data`. `week` has its own steps, in which all of these parts meet.
+//! `initial_data`. `half_broken` breaks links and disks in part. `week` has its own steps, in which
+//! all of these parts meet.
 //!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
@@ -23,6 +24,7 @@ pub mod client_runtime;
 pub mod damage;
 pub mod disk;
 pub mod faults;
+pub mod half_broken;
 pub mod inbox;
 mod initial_data;
 pub mod load;

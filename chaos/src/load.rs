@@ -95,6 +95,9 @@ pub fn routing_config(scenario: &Scenario) -> String {
         config = config.replacen("[language]\n", &languages, 1);
         config += &crate::voice::routing_config(&sites, voice);
     }
+    if scenario.half_broken.is_some() {
+        config += &crate::half_broken::desks::routing_config(&scenario.sites);
+    }
     match (&scenario.channels, &scenario.inbox) {
         (Some(_), _) => config + &crate::channels::routing_config(scenario),
         (None, Some(inbox)) => config + &crate::inbox::routing_config(sites[0], inbox),

@@ -83,6 +83,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "owners_changed",
     "erased_found",
     "false_healthy",
+    "revoked_accepted",
     "reports_differ",
     "reply_p99_ms",
     "jain_shortfall",
@@ -142,6 +143,8 @@ pub struct RunTimeline {
     pub drains: Vec<DrainOutcome>,
     /// The configured abandon timeout: how long a disconnected customer keeps their queue position.
     pub abandon_timeout_us: u64,
+    /// In `half-broken`, the time from each fault until each task of each desk worked again, if it did.
+    pub desk_recoveries_ms: Vec<Option<f64>>,
 }
 
 /// A sync failure that was injected on a node's disk.
@@ -207,6 +210,20 @@ pub struct RecoveryTimes {
     pub never: usize,
 }
 
+impl RecoveryTimes {
+    /// Summarizes times in milliseconds. `None` stands for a client that was not served again.
+    pub fn from_samples(samples_ms: &[Option<f64>]) -> Self {
+        let mut times = Vec::from_iter(samples_ms.iter().flatten().copied());
+        Self {
+            p50: quantile(&mut times, 0.5),
+            p99: quantile(&mut times, 0.99),
+            max: quantile(&mut times, 1.0),
+            conversations: samples_ms.len(),
+            never: samples_ms.len() - times.len(),
+        }
+    }
+}
+
 /// One conversation from its customer's point of view.
 struct CustomerHistory<'c> {
     site: &'c str,
@@ -240,8 +257,10 @@ impl<'c> CustomerHistories<'c> {
 
     /// Measures how long it took until each conversation in the given scope was served again.
     pub fn recovery_times(&self, timeline: &RunTimeline, scope: RecoveryScope) -> RecoveryTimes {
-        let mut times = Vec::new();
-        let mut never = 0;
+        let mut samples_ms = Vec::new();
+        if scope == RecoveryScope::Connected {
+            samples_ms.clone_from(&timeline.desk_recoveries_ms);
+        }
         for round in &timeline.rounds {
             for history in self.by_customer.values() {
                 let is_isolated = round.isolated.as_deref() == Some(history.site);
@@ -255,20 +274,12 @@ impl<'c> CustomerHistories<'c> {
                     continue;
                 };
                 let position = history.last_position_before(round.began_us);
-                match history.served_at(done_us, round.ended_us, timeline.grace_us, position) {
-                    Some(at_us) => times.push((at_us - from_us) as f64 / 1e3),
-                    None => never += 1,
-                }
+                let served_us =
+                    history.served_at(done_us, round.ended_us, timeline.grace_us, position);
+                samples_ms.push(served_us.map(|at_us| (at_us - from_us) as f64 / 1e3));
             }
         }
-        let conversations = times.len() + never;
-        RecoveryTimes {
-            p50: quantile(&mut times, 0.5),
-            p99: quantile(&mut times, 0.99),
-            max: quantile(&mut times, 1.0),
-            conversations,
-            never,
-        }
+        RecoveryTimes::from_samples(&samples_ms)
     }
 
     /// Counts waiting conversations whose relative queue position changed during a round of faults,

@@ -10,6 +10,7 @@ use serde::Serialize;
 use sim::checker::history::{Call, Outcome};
 
 use crate::channels::ChannelMetrics;
+use crate::half_broken::HalfBrokenMetrics;
 use crate::inbox::InboxMetrics;
 use crate::metrics::{self, FloodMetrics, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
@@ -129,6 +130,9 @@ pub struct ScenarioReport {
     /// The metrics of a company's week, which are keys of the report too.
     #[serde(flatten)]
     pub week: Option<WeekMetrics>,
+    /// The metrics of `half-broken`, which are keys of the report too.
+    #[serde(flatten)]
+    pub half_broken: Option<HalfBrokenMetrics>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
@@ -190,7 +194,8 @@ impl ScenarioReport {
     /// Returns the value of the named metric, or `None` if it was not measured.
     fn metric(&self, name: &str) -> Option<f64> {
         let of_week = self.week.as_ref().and_then(|week| week.get(name));
-        of_week.or_else(|| self.common_metric(name))
+        let of_half_broken = self.half_broken.as_ref().and_then(|metrics| metrics.get(name));
+        of_week.or(of_half_broken).or_else(|| self.common_metric(name))
     }
 
     fn common_metric(&self, name: &str) -> Option<f64> {
@@ -306,7 +311,8 @@ impl ScenarioReport {
         let voice = self.voice.as_ref().map(format_voice_metrics);
         let week = self.week.as_ref().map(WeekMetrics::to_string);
         let lines = [failed, abandon_timeout, frozen, drains, channels, inbox, voice, week];
-        lines.into_iter().flatten().collect()
+        let half_broken = self.half_broken.as_ref().map(HalfBrokenMetrics::to_string);
+        lines.into_iter().flatten().chain(half_broken).collect()
     }
 
     /// Formats the report as human-readable text.

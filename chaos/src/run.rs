@@ -7,6 +7,7 @@
 mod calls;
 mod data;
 mod growth;
+mod half_broken;
 mod health;
 mod operator;
 mod purge;
@@ -87,7 +88,7 @@ pub struct RunOutput {
     pub events: Vec<TimelineEvent>,
     /// How long the load ran, in microseconds.
     pub lasted_us: u64,
-    /// The name and log of each node, and of the provider or Asterisk if the scenario has one.
+    /// The name and log of each node, and of the provider, Asterisk or the desks if the scenario has them.
     pub logs: Vec<(String, String)>,
 }
 
@@ -148,7 +149,14 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     if scenario.grows {
         scenario_run.grow().await?;
     }
-    let (lasted_us, converged) = scenario_run.inject_faults().await?;
+    let mut desks_log = None;
+    let (lasted_us, converged) = if let Some(settings) = &scenario.half_broken {
+        let text = Box::pin(scenario_run.break_in_part(settings, dir.path())).await?;
+        desks_log = Some(("desks".to_owned(), text));
+        (scenario_run.checker.now_us(), Convergence::default())
+    } else {
+        scenario_run.inject_faults().await?
+    };
     scenario_run.check_data_of_survivors().await;
     if let Some(inbox) = &mut inbox {
         inbox.stop().await?;
@@ -178,6 +186,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let mut output = scenario_run.finish(lasted_us).await;
     output.logs.extend(provider_log);
     output.logs.extend(asterisk_log);
+    output.logs.extend(desks_log);
     Ok(output)
 }
 

@@ -14,6 +14,7 @@ use platform::Random;
 use serde::Deserialize;
 
 use crate::channels::Adapter;
+use crate::half_broken::Case;
 use crate::metrics;
 use crate::voice::PARTIES_MAX;
 
@@ -78,6 +79,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "voice-rolling-restart",
     "voice-asterisk-killed",
     "company-week",
+    "half-broken",
     "low-bandwidth",
     "restore-from-backup",
     "short-stalls",
@@ -148,6 +150,8 @@ pub struct Scenario {
     pub voice: Option<Voice>,
     /// If set, the scenario is a company's week, whose events follow from the seed.
     pub week: Option<Week>,
+    /// If set, links and disks fail in part, in place of a fault schedule.
+    pub half_broken: Option<HalfBroken>,
     /// The fault schedule, in time order.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
@@ -289,6 +293,16 @@ pub struct Week {
     pub surge: usize,
 }
 
+/// The faults and the desks of `half-broken`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HalfBroken {
+    /// The faults, in order.
+    pub cases: Vec<Case>,
+    /// The mean time between two attempts of a desk at one task, in milliseconds.
+    pub pause_ms: u64,
+}
+
 /// Overrides that `--smoke` applies.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -303,6 +317,8 @@ pub struct Smoke {
     pub data_mib: Option<NonZeroU32>,
     /// The size of the company in a week.
     pub week: Option<Week>,
+    /// The faults and the desks of `half-broken`.
+    pub half_broken: Option<HalfBroken>,
     /// A factor that scales all durations and fault times.
     pub time_scale: Option<f64>,
     /// Number of fault rounds.
@@ -429,6 +445,7 @@ impl Scenario {
         ensure!((1..=NODES_MAX).contains(&self.nodes), "`nodes` must be between 1 and {NODES_MAX}");
         self.validate_channels()?;
         self.validate_voice()?;
+        self.validate_half_broken()?;
         ensure!(
             !self.grows
                 || (self.node_count() == 3 && self.needs.contains(&Prerequisite::Namespaces)),
@@ -519,6 +536,17 @@ impl Scenario {
         Ok(())
     }
 
+    fn validate_half_broken(&self) -> anyhow::Result<()> {
+        if self.half_broken.is_some() {
+            ensure!(
+                self.nodes == 1 && self.needs.contains(&Prerequisite::Namespaces),
+                "`[half_broken]` needs `namespaces`, and one node per site"
+            );
+            ensure!(self.actions().next().is_none(), "`[half_broken]` allows no other faults");
+        }
+        Ok(())
+    }
+
     fn validate_voice(&self) -> anyhow::Result<()> {
         let Some(voice) = &self.voice else {
             let has_asterisk_fault = self.actions().any(FaultAction::is_for_asterisk);
@@ -568,6 +596,7 @@ impl Scenario {
         }
         self.data_mib = self.data_mib.min(smoke.data_mib.map_or(SMOKE_DATA_MIB, NonZeroU32::get));
         self.week = smoke.week.or(self.week);
+        self.half_broken = smoke.half_broken.or(self.half_broken);
         self.rounds = smoke.rounds.unwrap_or(self.rounds);
         let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;

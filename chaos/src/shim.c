@@ -14,6 +14,7 @@
 
 #define PAGE_BYTES 4096
 #define SECOND_NS 1000000000LL
+#define STEP_US_MAX 100000
 
 enum { WALL_OFFSET_NS, SYNC_DELAY_US, SYNCS_THAT_FAIL, ORDERS };
 
@@ -56,10 +57,12 @@ int clock_gettime(clockid_t clock, struct timespec *time)
 /* Applies the sync delay, then returns whether this sync must fail. Each failure decrements the counter. */
 static int fails(void)
 {
-    int64_t delay_us = orders[SYNC_DELAY_US];
-    if (delay_us > 0) {
-        struct timespec wait = {delay_us / 1000000, (delay_us % 1000000) * 1000};
+    /* The delay is read again after each step, so that clearing it releases a sync that hangs. */
+    for (int64_t waited_us = 0, left_us; (left_us = orders[SYNC_DELAY_US] - waited_us) > 0;) {
+        int64_t step_us = left_us < STEP_US_MAX ? left_us : STEP_US_MAX;
+        struct timespec wait = {0, step_us * 1000};
         nanosleep(&wait, NULL);
+        waited_us += step_us;
     }
     int64_t left = orders[SYNCS_THAT_FAIL];
     while (left > 0) {

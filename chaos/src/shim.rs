@@ -88,7 +88,7 @@ impl ShimControl {
         self.write_setting(WALL_OFFSET, (shift_s * 1e9) as i64)
     }
 
-    /// Delays every file sync by `delay_ms` milliseconds.
+    /// Delays every file sync by `delay_ms` milliseconds. A change also applies to the syncs that wait.
     ///
     /// # Errors
     /// Fails if the control file cannot be written.

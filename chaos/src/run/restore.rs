@@ -51,14 +51,20 @@ impl BackupRun {
 type Written = (u64, Stored);
 
 impl ScenarioRun<'_> {
-    /// Configures a destination in `dir`, and starts the writer.
-    pub(super) async fn prepare_backup(&mut self, dir: &Path) -> anyhow::Result<()> {
+    /// Configures a destination in `dir`, and returns its path.
+    pub(super) async fn configure_backups(&self, dir: &Path) -> anyhow::Result<PathBuf> {
         let dir = dir.join("backups");
         std::fs::create_dir(&dir)?;
         let to = dir.to_string_lossy();
         let destination = ["configure", "--to", &to, "--shared"];
         let settings = ["--every", "off"];
         self.backup_command(&[&destination[..], &settings].concat()).await?;
+        Ok(dir)
+    }
+
+    /// Configures a destination in `dir`, and starts the writer.
+    pub(super) async fn prepare_backup(&mut self, dir: &Path) -> anyhow::Result<()> {
+        let dir = self.configure_backups(dir).await?;
         let (env, (stop, stopped)) = (self.network.observer.env(), watch::channel(false));
         let admin = Admin::new(env, &self.injector.cluster).await?;
         let sites = self.scenario.sites.clone();

@@ -13,6 +13,9 @@ use platform::Random;
 const LINK_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Packet loss is expressed in parts per million.
 const MILLION: u64 = 1_000_000;
+/// The position of the protocol number in an IPv4 header, and the number of TCP.
+const PROTOCOL_OFFSET: usize = 9;
+const TCP: u8 = 6;
 
 /// An endpoint of the network, identified by its machine index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,6 +35,11 @@ pub struct Link {
     pub rate_kbit: u64,
     /// Whether the link drops all packets.
     pub is_cut: bool,
+    /// If set, the link drops TCP packets to this port, like a firewall. Connections that the
+    /// receiver has opened keep working.
+    pub blocked_port: Option<u16>,
+    /// If set, the link drops larger packets without telling the sender, like a path with a broken MTU.
+    pub packet_bytes_max: Option<usize>,
 }
 
 /// The outcome of sending a packet.
@@ -41,7 +49,7 @@ pub enum PacketOutcome {
     Arrives(u64),
     /// The packet was dropped by random loss.
     Lost,
-    /// The packet was dropped because the link is cut.
+    /// The packet was dropped because the link is cut, for all packets or for its kind.
     Cut,
     /// The packet was dropped because the link's buffer is full.
     BufferFull,
@@ -130,7 +138,7 @@ impl Links {
         packet: Vec<u8>,
     ) -> PacketOutcome {
         let state = self.states.entry((from, to)).or_default();
-        let outcome = state.outcome(now_ns, packet.len(), &self.random);
+        let outcome = state.outcome(now_ns, &packet, &self.random);
         if let PacketOutcome::Arrives(at_ns) = outcome {
             self.packets += 1;
             self.due.push(Reverse(InFlightPacket {
@@ -163,9 +171,10 @@ impl Links {
 }
 
 impl LinkState {
-    fn outcome(&mut self, now_ns: u64, bytes: usize, random: &Random) -> PacketOutcome {
+    fn outcome(&mut self, now_ns: u64, packet: &[u8], random: &Random) -> PacketOutcome {
         let link = self.link;
-        if link.is_cut {
+        let bytes = packet.len();
+        if link.blocks(packet) {
             self.counts.cut += 1;
             return PacketOutcome::Cut;
         }
@@ -191,7 +200,20 @@ impl LinkState {
     }
 }
 
+/// Returns the destination port of an IPv4 packet, or `None` if it is not TCP.
+fn tcp_destination_port(packet: &[u8]) -> Option<u16> {
+    let header_bytes = usize::from(packet.first()? & 0x0f) * 4;
+    let port = packet.get(header_bytes + 2..header_bytes + 4)?.try_into().ok()?;
+    (packet.get(PROTOCOL_OFFSET) == Some(&TCP)).then(|| u16::from_be_bytes(port))
+}
+
 impl Link {
+    fn blocks(&self, packet: &[u8]) -> bool {
+        self.is_cut
+            || self.packet_bytes_max.is_some_and(|most| packet.len() > most)
+            || self.blocked_port.is_some_and(|port| tcp_destination_port(packet) == Some(port))
+    }
+
     /// Returns the transmission time for `bytes` in nanoseconds. At 1 kbit/s, one bit takes a
     /// million nanoseconds.
     fn transmission_ns(&self, bytes: usize) -> u64 {

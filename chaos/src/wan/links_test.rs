@@ -49,6 +49,29 @@ fn cut_delivers_only_packets_already_in_flight() {
 }
 
 #[test]
+fn firewall_drops_only_tcp_packets_to_its_port() {
+    let mut links = links_with(Link { blocked_port: Some(7401), ..Link::default() });
+    let mut send = |protocol: u8, source_port: u16, destination_port: u16| {
+        let mut packet = vec![0; 20];
+        packet[0] = 0x45;
+        packet[9] = protocol;
+        packet.extend(source_port.to_be_bytes());
+        packet.extend(destination_port.to_be_bytes());
+        links.send(0, A, B, packet)
+    };
+    assert_eq!(send(6, 40_000, 7401), PacketOutcome::Cut);
+    assert_eq!(send(6, 7401, 40_000), PacketOutcome::Arrives(0), "an answer");
+    assert_eq!(send(17, 40_000, 7401), PacketOutcome::Arrives(0), "UDP");
+}
+
+#[test]
+fn broken_mtu_drops_only_large_packets() {
+    let mut links = links_with(Link { packet_bytes_max: Some(1_280), ..Link::default() });
+    assert_eq!(links.send(0, A, B, vec![0; 1_280]), PacketOutcome::Arrives(0));
+    assert_eq!(links.send(0, A, B, vec![0; 1_281]), PacketOutcome::Cut);
+}
+
+#[test]
 fn jitter_is_bounded_and_preserves_order() {
     let mut links = links_with(Link { jitter_us: 300_000, ..delayed(10) });
     let mut last = 0;
