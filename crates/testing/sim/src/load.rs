@@ -15,6 +15,7 @@ mod inbox;
 mod neglected;
 mod operators;
 mod pending_call;
+pub mod probe;
 pub mod purges;
 pub mod readers;
 pub mod records;

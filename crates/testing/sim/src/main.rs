@@ -361,6 +361,9 @@ fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
     if report.has_lost_site {
         println!("a site was lost because the status allowed it");
     }
+    if report.has_survived_broken_link {
+        println!("a broken link changed nothing for clients");
+    }
     for (reason, count) in &report.exits {
         println!("{count} processes exited: {reason}");
     }

@@ -4,6 +4,7 @@
 //! Every phase has a time limit, and the first violation ends the run. The inputs come from
 //! `params` and `faults`, and the invariants are evaluated by `checker`.
 
+mod broken_link;
 mod site_loss;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,8 @@ pub struct RunReport {
     pub faults: BTreeMap<FaultKind, u64>,
     /// Whether the status claimed that a site could be lost, so that one was.
     pub has_lost_site: bool,
+    /// Whether every node served its clients while a link between two sites was broken.
+    pub has_survived_broken_link: bool,
     /// Number of processes that exited by themselves, by reason.
     pub exits: BTreeMap<String, u64>,
     /// Number of conversations that clients observed.
@@ -127,6 +130,7 @@ pub struct Simulation {
     down_since: BTreeMap<usize, u64>,
     swept_ms: u64,
     has_lost_site: bool,
+    has_survived_broken_link: bool,
 }
 
 /// Signals that a phase ended early because of a violation.
@@ -170,6 +174,7 @@ impl Simulation {
             down_since: BTreeMap::new(),
             swept_ms: 0,
             has_lost_site: false,
+            has_survived_broken_link: false,
         }
     }
 
@@ -390,6 +395,9 @@ impl Simulation {
         self.replace_lost()?;
         self.wait_for_due_deadlines()?;
         self.serve_live_chats()?;
+        if self.has_broken_link_trial() {
+            self.try_broken_link()?;
+        }
         let spool_empty = |run: &Self| {
             let kept = run.node_indexes().filter_map(|index| run.cluster.inspector(index));
             kept.map(|inspector| inspector.spooled_messages()).sum::<usize>() == 0
@@ -667,6 +675,7 @@ impl Simulation {
             table_sizes: self.cluster.table_sizes(),
             faults: self.faults.counts.clone(),
             has_lost_site: self.has_lost_site,
+            has_survived_broken_link: self.has_survived_broken_link,
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),
             messages: checker.guarantees(|guarantees| guarantees.messages()),

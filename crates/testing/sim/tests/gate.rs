@@ -75,6 +75,16 @@ fn leader_is_isolated_between_commit_and_its_propagation() {
 }
 
 #[test]
+fn link_that_is_broken_in_one_direction_changes_nothing_for_clients() {
+    // Seed 5 drops the packets in one direction, and seed 9 the connections. Seed 1, above, cuts both.
+    let lines =
+        [5, 9].map(|seed| format!("--seed {seed} --sites 3 --hours 0.003 --faults one-way"));
+    for printed in run_all(lines) {
+        assert!(printed.contains("a broken link changed nothing"), "{printed}");
+    }
+}
+
+#[test]
 fn node_on_a_rolled_back_disk_stops() {
     let has_stopped = |seed: u64| {
         let printed = run(&format!("--seed {seed} --hours 0.003 --faults disk-rollback"));

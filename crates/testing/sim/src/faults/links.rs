@@ -22,8 +22,9 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
             continue;
         }
         world.net().link(from, to, |link| match fault.kind {
+            _ if is_firewall(fault) => count(&mut link.firewalls, begin),
             FaultKind::Isolate | FaultKind::SiteCut | FaultKind::Cut | FaultKind::OneWay => {
-                link.cuts = if begin { link.cuts + 1 } else { link.cuts.saturating_sub(1) }
+                count(&mut link.cuts, begin)
             }
             FaultKind::Slow => {
                 change(&mut link.extra_delay_us, 50_000 + fault.draw % 300_000, begin)
@@ -37,6 +38,16 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
 /// heartbeats. Such faults must not overlap on one node, because ending one would end both.
 pub(super) fn stalls(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::Stall | FaultKind::PartialAppend)
+}
+
+/// Returns true if `fault` blocks the connections in one direction, and not all packets.
+fn is_firewall(fault: &Fault) -> bool {
+    fault.kind == FaultKind::OneWay && fault.draw / 2 % 2 == 1
+}
+
+/// Counts a fault that begins or ends.
+fn count(faults: &mut u32, begin: bool) {
+    *faults = if begin { *faults + 1 } else { faults.saturating_sub(1) };
 }
 
 /// Adds or subtracts one fault's share of a link's delay or loss, so that overlapping faults can
@@ -55,6 +66,7 @@ fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostI
         _ => at == host,
     };
     let is_even = fault.draw.is_multiple_of(2);
+    let is_outbound = is_firewall(fault) && fault.draw / 4 % 2 == 1;
     // Half of the time, clients can still reach the isolated node. It must not serve them stale
     // data.
     let peers_only = match fault.kind {
@@ -70,6 +82,7 @@ fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostI
     let outside = || all.iter().copied().filter(|at| !is_cut_off(*at));
     match fault.kind {
         FaultKind::Cut => vec![(host, other), (other, host)],
+        FaultKind::OneWay if is_even && is_outbound => outside().map(|at| (host, at)).collect(),
         FaultKind::OneWay if is_even => outside().map(|at| (at, host)).collect(),
         FaultKind::Stall if is_even => outside().map(|at| (host, at)).collect(),
         FaultKind::OneWay | FaultKind::Stall | FaultKind::PartialAppend => vec![(host, other)],

@@ -52,7 +52,8 @@ pub enum FaultKind {
     /// The link between two nodes is cut in both directions.
     Cut,
     /// Traffic is blocked in one direction only: from one node to another, or from all other nodes
-    /// to one.
+    /// to one. Half of the time, a firewall blocks the connections in that direction instead of the
+    /// packets, or all connections that one node opens.
     OneWay,
     /// One kind of Raft connection from a node to one or all of its peers stalls, even after
     /// reconnecting. Usually appends stall while heartbeats continue.

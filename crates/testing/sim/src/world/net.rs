@@ -41,8 +41,18 @@ pub struct Link {
     pub loss: u64,
     /// Number of active faults that block this link. Traffic flows only when it is 0.
     pub cuts: u32,
+    /// Number of active faults that block the connections which the sender opens, including those that
+    /// exist. The receiver's connections keep working in both directions.
+    pub firewalls: u32,
     /// Extra latency added by active faults, in microseconds.
     pub extra_delay_us: u64,
+}
+
+impl Link {
+    /// Returns true if packets pass, on a connection that their sender has or has not opened.
+    fn carries(self, is_from_dialer: bool) -> bool {
+        self.cuts == 0 && (self.firewalls == 0 || !is_from_dialer)
+    }
 }
 
 /// Counters for the traffic that the network has carried.
@@ -148,11 +158,11 @@ impl Net {
         let mut state = self.state.lock();
         let link = state.links.entry((from, to)).or_default();
         change(link);
-        if link.cuts == 0 {
-            // Acknowledgments for the reverse direction can flow again.
-            let pipes = state.pipes.values_mut();
-            pipes.filter(|pipe| (pipe.to, pipe.from) == (from, to)).for_each(Pipe::flush_acks);
-        }
+        let link = *link;
+
+        // Acknowledgments for the reverse direction may flow again.
+        let pipes = state.pipes.values_mut().filter(|pipe| (pipe.to, pipe.from) == (from, to));
+        pipes.filter(|pipe| link.carries(!pipe.is_from_dialer)).for_each(Pipe::flush_acks);
     }
 
     /// Stalls or resumes one kind of Raft traffic, such as appends, from `from` to `to`. New
@@ -289,9 +299,9 @@ impl NetState {
         link.delay_us + link.extra_delay_us + jitter + if lost { lost_us } else { 0 }
     }
 
-    /// Returns true if the link is not cut and the destination has power.
-    fn is_reachable(&self, from: HostId, to: HostId) -> bool {
-        self.link(from, to).cuts == 0 && self.hosts[to].powered
+    /// Returns true if the link carries a packet and the destination has power.
+    fn is_reachable(&self, from: HostId, to: HostId, is_from_dialer: bool) -> bool {
+        self.link(from, to).carries(is_from_dialer) && self.hosts[to].powered
     }
 
     pub(super) fn free_port(&self, host: HostId) -> Option<u16> {
@@ -324,14 +334,16 @@ impl NetState {
         };
         let key = (host, to.port());
         let full = self.ports.get(&key).is_some_and(|port| port.backlog.len() >= BACKLOG_MAX);
-        if !self.is_reachable(from, host) || full {
+        if !self.is_reachable(from, host, true) || full {
             return self.retransmit_syn(id);
         }
         if !self.ports.contains_key(&key) {
             return self.send_syn_reply(id, DialOutcome::Refused, host);
         }
         let (up, down) = (self.new_id(), self.new_id());
-        self.pipes.insert(up, Pipe::new(from, host, down));
+        let mut requests = Pipe::new(from, host, down);
+        requests.is_from_dialer = true;
+        self.pipes.insert(up, requests);
         let mut answers = Pipe::new(host, from, up);
         answers.traffic = TrafficKind::Other;
         self.pipes.insert(down, answers);
@@ -371,7 +383,7 @@ impl NetState {
             return;
         };
         let by = host_of(dial.to).filter(|host| *host < self.hosts.len());
-        let is_reachable = by.is_none_or(|by| self.is_reachable(by, dial.from));
+        let is_reachable = by.is_none_or(|by| self.is_reachable(by, dial.from, false));
         if !is_reachable {
             self.schedule(self.now_us + SYN_RETRY_US, NetEvent::SynReply(id));
             return;
@@ -407,10 +419,11 @@ impl NetState {
         };
         pipe.scheduled = false;
         let (from, to, stalled) = (pipe.from, pipe.to, pipe.stalled);
+        let is_from_dialer = pipe.is_from_dialer;
         if pipe.in_flight.is_empty() {
             return self.remove_if_closed(id);
         }
-        if stalled || !self.is_reachable(from, to) {
+        if stalled || !self.is_reachable(from, to, is_from_dialer) {
             return self.retransmit(id);
         }
         let Some(pipe) = self.pipes.get_mut(&id) else {
@@ -459,7 +472,7 @@ impl NetState {
             return;
         };
         let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
-        if !self.is_reachable(to, from) {
+        if !self.is_reachable(to, from, !pipe.is_from_dialer) {
             self.schedule(self.now_us + RETRANSMIT_US_MAX, NetEvent::Reset(id));
             return;
         }
@@ -485,6 +498,6 @@ impl NetState {
 
     /// Returns true if acknowledgments can travel from the pipe's reader to its writer.
     pub(super) fn can_ack(&self, pipe: &Pipe) -> bool {
-        self.link(pipe.to, pipe.from).cuts == 0
+        self.link(pipe.to, pipe.from).carries(!pipe.is_from_dialer)
     }
 }

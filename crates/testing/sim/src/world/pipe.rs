@@ -39,6 +39,8 @@ pub(super) struct Pipe {
     pub(super) twin: u64,
     /// The kind of traffic, classified from the bytes delivered so far.
     pub(super) traffic: TrafficKind,
+    /// True if the writer has opened the connection.
+    pub(super) is_from_dialer: bool,
     /// True while a fault stalls this pipe.
     pub(super) stalled: bool,
     pub(super) in_flight: VecDeque<Packet>,
@@ -74,6 +76,7 @@ impl Pipe {
             to,
             twin,
             traffic: TrafficKind::Unknown,
+            is_from_dialer: false,
             stalled: false,
             in_flight: VecDeque::new(),
             scheduled: false,

@@ -169,6 +169,28 @@ fn idle_host_runs_less_often_without_missing_timers() {
 }
 
 #[test]
+fn firewall_blocks_only_the_connections_that_its_side_opens() {
+    let mut pair = Pair::new(2);
+    let (server, client) = (pair.server, pair.client);
+    pair.world.net().link(server, client, |link| link.firewalls = 1);
+    pair.start_client();
+    pair.run(250);
+    assert_eq!(pair.last().1, "2", "the server's answers pass");
+
+    pair.world.net().link(client, server, |link| link.firewalls = 1);
+    pair.run(1_000);
+    assert_eq!(pair.last().1, "2", "the open connection is blocked");
+    pair.world.terminate(client, Termination::Killed);
+    pair.start_client();
+    pair.run(500);
+    assert_eq!(pair.last().1, "2", "no new connection opens");
+
+    pair.world.net().link(client, server, |link| link.firewalls = 0);
+    pair.run(550);
+    assert_eq!(pair.last().1, "0");
+}
+
+#[test]
 fn data_blocked_by_partition_arrives_in_order_after_healing() {
     let mut pair = Pair::new(2);
     pair.start_client();
