@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn connection_has_room_for_every_stream_of_the_largest_node_and_a_call() {
-        let conn = ForwardConn::new(mpsc::channel(1).0, WINDOW);
+        let conn = ForwardConn::new(mpsc::channel(1).0, WINDOW, PeerPath::Direct, Duration::ZERO);
         for _ in 0..=requests::limits::STREAMS_MAX {
             conn.register(PendingCall::Call(oneshot::channel().0)).unwrap();
         }
