@@ -1,7 +1,8 @@
-//! Budgets for what anonymous clients use up over time, such as new conversations and stored bytes.
+//! Budgets for what clients use up over time, such as new conversations and stored bytes.
 //!
-//! A budget is a token bucket for each network, and one for all networks together. It is kept in
-//! memory, and time comes from `tokio::time`.
+//! Every customer has a [`CustomerBudget`] of bytes. An anonymous client can become any number of
+//! customers, so a [`Budget`] also has a token bucket for each network, and one for all networks
+//! together. Budgets are kept in memory, and time comes from `tokio::time`.
 //!
 //! Invariant: the last fifth of the total goes only to networks that have used less than a tenth of
 //! their own budget, so busy networks cannot lock out a newcomer.
@@ -25,6 +26,13 @@ pub const DAY: Duration = Duration::from_millis(DAY_MS);
 const NETWORKS_MAX: usize = 65_536;
 /// The shortest interval between two warnings about a budget.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The text that one customer may store in a day. It is 155 messages of the largest size.
+const TEXT_MIB_PER_DAY: u64 = 10;
+/// The files that one customer may store in a day. It is ten files of the largest size.
+const FILES_MIB_PER_DAY: u64 = 250;
+/// What a write or a file costs a customer beyond its size, in bytes. A short request can create a
+/// conversation and a ticket, so this limits their number too, to about 5,000 a day.
+const RECORDS_BYTES: u64 = 2 * 1024;
 
 /// An amount that each network, and all networks together, may use in a period. The whole amount is
 /// available at once, and what is used comes back evenly. `K` can name another unit than a network.
@@ -146,6 +154,48 @@ impl<K: Ord> Usage<K> {
     }
 }
 
+/// The bytes that each customer may store through this node in a day, on any channel.
+///
+/// There is no total, so no customer can use up another's budget.
+pub struct CustomerBudget(Budget<String>);
+
+impl CustomerBudget {
+    /// Creates the budget for messages, forms and all other writes.
+    pub fn text() -> Self {
+        Self(Budget::new("text", DAY, TEXT_MIB_PER_DAY << 20, 0))
+    }
+
+    /// Creates the budget for files.
+    pub fn files() -> Self {
+        Self(Budget::new("files", DAY, FILES_MIB_PER_DAY << 20, 0))
+    }
+
+    /// Counts a write of `bytes` by a customer of a channel account.
+    ///
+    /// # Errors
+    /// Returns `RATE_LIMITED`, with the time until the write fits, and takes nothing.
+    pub fn charge(&self, account: &str, customer: &str, bytes: u64) -> Result<(), Refusal> {
+        let charged = self.0.charge(Some(Self::key(account, customer)), bytes + RECORDS_BYTES);
+        charged.map_err(|refused| {
+            let what = self.0.what;
+            let mib = self.0.per_network >> 20;
+            let message = format!(
+                "the customer has used up their budget for {what} ({mib} MiB a day); retry later"
+            );
+            Refusal { message, ..refused }.with("per", "customer")
+        })
+    }
+
+    /// Gives back what [`Self::charge`] took for a write that another budget has refused.
+    pub fn refund(&self, account: &str, customer: &str, bytes: u64) {
+        self.0.refund(Some(Self::key(account, customer)), bytes + RECORDS_BYTES);
+    }
+
+    fn key(account: &str, customer: &str) -> String {
+        format!("{account}\0{customer}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,6 +227,22 @@ mod tests {
         let allowed = Vec::from_iter((1..=8).map(|number| use_up(&budget, number)));
         assert_eq!(allowed, [100, 100, 10, 10, 10, 10, 10, 0]);
         assert_eq!(budget.charge(network(9), 1).unwrap_err().metadata["per"], "all");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn customer_has_a_budget_of_their_own_for_large_and_for_empty_writes() {
+        let budget = CustomerBudget::text();
+        let use_up = |account, customer, bytes| {
+            (0..10_000).take_while(|_| budget.charge(account, customer, bytes).is_ok()).count()
+        };
+        assert_eq!(use_up("web", "eve", 64 * 1024), 155);
+        assert_eq!([use_up("web", "ann", 0), use_up("app", "eve", 0)], [5_120, 5_120]);
+
+        let refused = budget.charge("web", "eve", 64 * 1024).unwrap_err();
+        assert!(refused.message.contains("10 MiB a day"), "{refused:?}");
+        assert_eq!([&refused.metadata["budget"], &refused.metadata["per"]], ["text", "customer"]);
+        tokio::time::advance(Duration::from_millis(refused.retry_after_ms)).await;
+        assert_eq!(use_up("web", "eve", 64 * 1024), 1);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,11 +1,13 @@
-//! Tests in which anonymous visitors try to reach each other's conversations, or to store too much.
+//! Tests in which visitors try to reach each other's conversations, or to store too much.
 
-use auth::v1::CreateVisitorTokenRequest;
+use auth::v1::{CreateVisitorTokenRequest, SetSecretRequest};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use client::api::{
     CloseRequest, ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState,
 };
 use client::{CallError, CallErrorKind, Client, ConversationEvent};
 use platform::{Env, memory};
+use ring::hmac;
 use tokio::time::{sleep, timeout};
 
 use crate::archiving::{SEAL_WAIT, evicted, message};
@@ -171,5 +173,67 @@ async fn visitors_at_one_address_store_only_their_budget_of_text() {
         ..OpenRequest::default()
     };
     client_of(&env, addresses).customer().open(known).await.unwrap();
+    dev.shutdown().await;
+}
+
+/// Signs the identities of the website's customers.
+const IDENTITY_SECRET: &str = "a secret that has at least thirty-two bytes";
+
+/// Returns a client for a customer who is signed in to the website.
+async fn signed_in(env: &Env, addresses: &[String], customer: &str) -> Client {
+    let expires_s = env.clock.now_ms() / 1_000 + 600;
+    let claims = format!(r#"{{"sub":"{customer}","exp":{expires_s}}}"#);
+    let parts = [r#"{"alg":"HS256"}"#, &claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
+    let signed = parts.join(".");
+    let key = hmac::Key::new(hmac::HMAC_SHA256, IDENTITY_SECRET.as_bytes());
+    let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
+
+    let request = CreateVisitorTokenRequest {
+        account: "web-us".to_owned(),
+        identity_jwt: format!("{signed}.{signature}"),
+        ..CreateVisitorTokenRequest::default()
+    };
+    let anonymous = anonymous_client_of(env, addresses);
+    anonymous.with_token(&anonymous.call(request).await.unwrap().token).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn signed_in_customer_stores_only_their_own_budget_of_text() {
+    let env = memory::env(135);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let addresses = &dev.api_addresses()[..1];
+    let admin = client_of(&env, addresses);
+    let secret = SetSecretRequest {
+        name: "identity-web-us".to_owned(),
+        value: IDENTITY_SECRET.to_owned(),
+        ..SetSecretRequest::default()
+    };
+    admin.call(secret).await.unwrap();
+    let eve = signed_in(&env, addresses, "eve").await;
+    let id = open(&eve).await.unwrap();
+
+    // A write counts although it is refused later, so these spare the cell ten megabytes.
+    let text = "a".repeat(60 * 1024);
+    let mut writes = 0;
+    let refused = loop {
+        assert!(writes < 170, "10 MiB are 165 such messages");
+        let refused = eve.customer().send(message("c1-999999", "m1", &text)).await.unwrap_err();
+        if refused.reason != ErrorReason::ConversationNotFound {
+            break refused;
+        }
+        writes += 1;
+    };
+    assert_eq!((refused.reason, &*refused.metadata["per"]), (ErrorReason::RateLimited, "customer"));
+    assert!(writes > 150, "{writes}");
+
+    // A new token brings no new budget. Other customers and integrations are not affected.
+    let again = signed_in(&env, addresses, "eve").await;
+    let refused = again.customer().send(message(&id, "m2", &text)).await.unwrap_err();
+    assert_eq!(refused.metadata["budget"], "text");
+    let ann = signed_in(&env, addresses, "ann").await;
+    ann.customer().send(message(&open(&ann).await.unwrap(), "m1", &text)).await.unwrap();
+    admin.customer().send(message(&id, "m3", &text)).await.unwrap();
+    let close = CloseRequest { conversation_id: id, ..CloseRequest::default() };
+    eve.customer().close(close).await.unwrap();
     dev.shutdown().await;
 }

@@ -134,7 +134,7 @@ impl UnaryService<Bytes> for Unary {
         let caller = extensions.remove::<Caller>().unwrap_or_default();
         let write_budget = extensions.remove::<WriteBudget>();
         Box::pin(async move {
-            // A visitor can always end their conversation, which stores little and only once.
+            // A customer can always end their conversation, which stores little and only once.
             let is_charged = !method.read_only && method.path != CloseRequest::PATH;
             if is_charged && let Some(budget) = write_budget {
                 budget.charge(payload.len(), REPLIES.contains(&method.path)).map_err(status)?;

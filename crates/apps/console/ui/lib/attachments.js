@@ -52,11 +52,12 @@ export function fileSummary({ name, sizeBytes }) {
 
 /**
  * Says why an upload failed. For `size`, `error.metadata.limitBytes` is the limit. `quota` is the customer's limit for
- * stored files, and `proxy` a lower limit for the size that a proxy has.
+ * stored files or a daily budget, and `proxy` a lower limit for the size that a proxy has.
  * @param {ApiError} error @returns {"size" | "proxy" | "type" | "empty" | "disabled" | "quota" | "other"}
  */
 export function uploadProblem({ reason, message, metadata }) {
   if (reason === "MESSAGE_TOO_LARGE") return metadata.cause === "proxyLimit" ? "proxy" : "size";
+  if (metadata.budget) return "quota";
   if (reason !== "NOT_ALLOWED") return "other";
   return /** @type {const} */ (["type", "empty", "disabled"]).find((word) => message.includes(word)) ?? "quota";
 }
@@ -89,6 +90,8 @@ async function atSignedPath(sign, transfer, signal) {
       return await connection.watch(node, (stop) => transfer(node + path, stop), signal);
     } catch (thrown) {
       const error = toApiError(thrown);
+      // A daily budget can take hours to return.
+      if (error.metadata.budget) throw error;
       const isTemporary = TEMPORARY_REASONS.has(error.reason) || error.retryAfterMs > 0;
       if (signal?.aborted || !isTemporary || attempt === ATTEMPTS_MAX) throw error;
       await sleep(Math.max(error.retryAfterMs, 250 * 2 ** attempt), signal);

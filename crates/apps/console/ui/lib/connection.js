@@ -417,7 +417,7 @@ export class Connection {
       return token !== this.token || (await this.renewToken()) ? Math.min(attempt, 1) * backoffMs(attempt) : undefined;
     }
     if (!FAILOVER_REASONS.has(error.reason)) {
-      return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason)
+      return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason) && !error.metadata.budget
         ? Math.max(error.retryAfterMs, backoffMs(attempt))
         : undefined;
     }

@@ -56,8 +56,8 @@ function Place({ summary: { position, waitEstimate, asynchronous } }) {
 }
 
 /** @param {import("../lib/connect.js").ApiError} error */
-export function refusalText({ reason }) {
-  if (reason === "RATE_LIMITED") return t("refusedBusy");
+export function refusalText({ reason, metadata }) {
+  if (reason === "RATE_LIMITED") return t(metadata.per === "customer" ? "refusedDaily" : "refusedBusy");
   if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");
   if (reason === "CONVERSATION_FULL") return t("refusedFull");
   return t(reason.startsWith("CONVERSATION_") ? "refusedEnded" : "refused");

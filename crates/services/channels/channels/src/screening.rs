@@ -136,6 +136,7 @@ impl Service {
             sender: hash(&[&without_alias(&incoming.sender), &is_unproven.to_string()]),
             message_id: incoming.id.clone(),
             bytes: size_bytes(message),
+            text_bytes: incoming.text.len() as u64,
             new_thread: is_request.then(|| incoming.thread_key.clone()),
             wall_ms: if (1..now_ms).contains(&arrived_ms) { arrived_ms } else { now_ms },
         };
@@ -148,6 +149,7 @@ impl Service {
         }
         let reason = match charged.err()? {
             Exceeded::Sender => "the sender has written too much within an hour",
+            Exceeded::SenderBytes => "the sender has used up their daily budget of bytes",
             Exceeded::Account => "the account has received too many new requests within an hour",
         };
         Some((SuspensionCause::OverBudget, reason))

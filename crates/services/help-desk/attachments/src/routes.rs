@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
-use requests::budget::{Budget, DAY, RefusalLog};
+use requests::budget::{Budget, CustomerBudget, DAY, RefusalLog};
 use requests::errors::{
     REASON_HEADER, code, exhausted, field_invalid, permission_denied, reason_text, refusal,
 };
@@ -55,8 +55,10 @@ pub(crate) struct Transfers {
     others: Slots,
     /// The size of each of those.
     budget_mib: u32,
-    /// The bytes that anonymous visitors may store.
-    uploads: Budget,
+    /// The bytes that each customer may store.
+    customers: CustomerBudget,
+    /// The bytes that the anonymous visitors of each network may store together.
+    networks: Budget,
     refusals: RefusalLog,
 }
 
@@ -72,7 +74,8 @@ impl Transfers {
             verified: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, budget_mib),
             others: Slots::new(BUDGET_NAME, budget_mib, budget_mib),
             budget_mib,
-            uploads: Budget::new("files", DAY, upload_bytes, total_bytes),
+            customers: CustomerBudget::files(),
+            networks: Budget::new("files", DAY, upload_bytes, total_bytes),
             refusals: RefusalLog::default(),
         }
     }
@@ -91,6 +94,23 @@ impl Transfers {
         let mib = bytes.div_ceil(MIB).clamp(1, self.budget_mib.into()) as u32;
         let slot = timeout(BUDGET_WAIT, budget.take(network, mib)).await;
         slot.map_err(|_| exhausted(BUDGET_NAME, self.budget_mib as usize))
+    }
+
+    /// Counts an upload against the daily budgets, unless it is by staff or an integration.
+    fn charge(&self, grant: &Grant, network: Option<IpAddr>) -> Result<(), Refusal> {
+        let Some(owner) = grant.owner.as_ref().filter(|_| grant.is_customer) else {
+            return Ok(());
+        };
+        let bytes = grant.size_bytes.max(UPLOAD_BYTES_MIN);
+        self.customers.charge(&owner.account, &owner.hash, bytes)?;
+        if !grant.is_anonymous {
+            return Ok(());
+        }
+
+        self.networks.charge(network, bytes).inspect_err(|refused| {
+            self.customers.refund(&owner.account, &owner.hash, bytes);
+            self.refusals.record(refused);
+        })
     }
 }
 
@@ -179,10 +199,8 @@ async fn upload(
     let bytes = timeout(FILE_TRANSFER_WAIT, reading).await;
     let bytes = bytes.map_err(|_| too_slow())??;
     // A path can be used many times and from anywhere, so each use counts.
+    service.transfers.charge(&grant, network)?;
     if grant.is_anonymous {
-        let transfers = &service.transfers;
-        let charged = transfers.uploads.charge(network, grant.size_bytes.max(UPLOAD_BYTES_MIN));
-        charged.inspect_err(|refused| transfers.refusals.record(refused))?;
         grant.network_group = network.map_or(0, model::network_group);
     }
     Ok(respond(&to_json(&service.store(&grant, bytes).await?)))

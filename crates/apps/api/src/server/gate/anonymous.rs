@@ -1,8 +1,9 @@
 //! Limits what callers without a staff token or an API key can hold and store on this node.
 //!
 //! Invariant: each network has only a share of the calls, streams and request buffers, and verified
-//! customers share none of them with anonymous callers. The budgets for conversations are on the
-//! cell's leader, and those for files in the `attachments` service.
+//! customers share none of them with anonymous callers. Every write of a customer counts against their
+//! budget for text before it is forwarded or spooled. The budgets for conversations are on the cell's
+//! leader, and those for files in the `attachments` service.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -13,8 +14,7 @@ use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use platform::MemoryBudget;
 use ports::Caller;
 use proto_api::v1::{Refusal, Role};
-use requests::budget::{Budget, DAY, RefusalLog};
-use requests::customer_access::is_anonymous;
+use requests::budget::{Budget, CustomerBudget, DAY, RefusalLog};
 use requests::errors::status;
 use requests::limits::STREAMS_MAX;
 use requests::metrics::RpcMetrics;
@@ -36,9 +36,9 @@ const BODIES_PER_NETWORK_KIB: u32 = 32 * 1024;
 /// Maximum size of the rest of the request bodies in progress from all networks, in KiB. It shrinks
 /// with the node's memory.
 const BODIES_KIB: usize = 16 * BODIES_PER_NETWORK_KIB as usize;
-/// What a write costs beyond its request, in bytes: its log entry's header and its receipt.
+/// What a write costs a network beyond its request, in bytes: its log entry's header and its receipt.
 const WRITE_OVERHEAD_BYTES: u64 = 128;
-/// What each visitor may add to their conversations beyond the budget for text, in bytes per day.
+/// What each visitor may add to their conversations beyond their network's budget, in bytes per day.
 const REPLY_BYTES_PER_DAY: u64 = 16 * 1024;
 
 /// The resources of one class of callers.
@@ -109,6 +109,7 @@ impl CustomerLimits {
             anonymous: Shares::new(rates, streams_max - streams_max / 5, memory),
             verified: Shares::new(rates, streams_max, memory),
             text: Arc::new(TextBudgets {
+                customers: CustomerBudget::text(),
                 networks: Budget::new("text", DAY, text_bytes, total_bytes),
                 replies: Budget::new("replies", DAY, REPLY_BYTES_PER_DAY, 0),
                 refusals: RefusalLog::default(),
@@ -126,56 +127,76 @@ impl CustomerLimits {
         }
     }
 
-    /// Returns the budget for the writes of `caller`, if they are an anonymous visitor.
+    /// Returns the budget for the writes of `caller`, if they are a customer.
     pub(super) fn write_budget(&self, caller: &Caller) -> Option<WriteBudget> {
-        let visitor = caller.principal.as_ref()?;
-        is_anonymous(Some(visitor)).then(|| WriteBudget {
+        let customer = caller.principal.as_ref().filter(|who| who.role() == Role::Customer)?;
+        Some(WriteBudget {
             text: self.text.clone(),
+            account: customer.account.clone(),
+            customer: customer.name.clone(),
+            is_verified: customer.verified,
             network: caller.address.map(network_of),
-            visitor: visitor.name.clone(),
         })
     }
 }
 
-/// What anonymous visitors may write through this node.
+/// What customers may write through this node.
 struct TextBudgets {
+    customers: CustomerBudget,
+    /// What the anonymous visitors of each network share.
     networks: Budget,
-    /// By visitor. It is used only for replies, and only when the other budget is used up.
+    /// By visitor. It is used only for replies, and only when `networks` is used up.
     replies: Budget<String>,
     refusals: RefusalLog,
     metrics: Arc<RpcMetrics>,
 }
 
-/// The request extension with the budget that an anonymous visitor's writes count against.
+/// The request extension with the budgets that a customer's writes count against.
 #[derive(Clone)]
 pub(crate) struct WriteBudget {
     text: Arc<TextBudgets>,
+    account: String,
+    customer: String,
+    is_verified: bool,
     network: Option<IpAddr>,
-    visitor: String,
 }
 
 impl WriteBudget {
     /// Counts a write whose request has this size. A write that is refused later counts too, because
     /// it may be in the log.
     ///
+    /// # Errors
+    /// Returns `RATE_LIMITED` if a budget is used up.
+    pub(crate) fn charge(&self, bytes: usize, is_reply: bool) -> Result<(), Refusal> {
+        let Self { text, account, customer, .. } = self;
+        let bytes = bytes as u64;
+        let charged = text.customers.charge(account, customer, bytes).and_then(|()| {
+            let shared = self.charge_network(bytes, is_reply);
+            shared.inspect_err(|_| text.customers.refund(account, customer, bytes))
+        });
+        charged.inspect_err(|_| text.metrics.count_rate_limited("text"))
+    }
+
+    /// Counts an anonymous visitor's write against their network, because a new identity is free.
+    ///
     /// A flood must not silence the visitors who already have a conversation, so a reply can also
     /// use the visitor's own allowance. The budgets for conversations bound the sum of those.
-    ///
-    /// # Errors
-    /// Returns `RATE_LIMITED` if the budget is used up.
-    pub(crate) fn charge(&self, bytes: usize, is_reply: bool) -> Result<(), Refusal> {
+    fn charge_network(&self, bytes: u64, is_reply: bool) -> Result<(), Refusal> {
+        if self.is_verified {
+            return Ok(());
+        }
+
         let text = &self.text;
-        let cost = bytes as u64 + WRITE_OVERHEAD_BYTES;
+        let cost = bytes + WRITE_OVERHEAD_BYTES;
         let Err(refused) = text.networks.charge(self.network, cost) else {
             return Ok(());
         };
         if is_reply
             && cost <= REPLY_BYTES_PER_DAY
-            && text.replies.charge(Some(self.visitor.clone()), cost).is_ok()
+            && text.replies.charge(Some(self.customer.clone()), cost).is_ok()
         {
             return Ok(());
         }
-        text.metrics.count_rate_limited("text");
         text.refusals.record(&refused);
         Err(refused)
     }
@@ -192,7 +213,13 @@ impl WriteBudget {
         )
         .text;
         text.networks.charge(None, u64::MAX).expect("the budget is unused");
-        Self { text, network: Some([192, 0, 2, 1].into()), visitor: "ann".to_owned() }
+        Self {
+            text,
+            account: "web".to_owned(),
+            customer: "ann".to_owned(),
+            is_verified: false,
+            network: Some([192, 0, 2, 1].into()),
+        }
     }
 }
 

@@ -53,6 +53,22 @@ async fn each_use_of_an_upload_path_counts_against_the_budget_of_its_address() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn customer_has_one_budget_for_files_at_all_addresses() {
+    let mut config = config::Config::default();
+    config.anonymous.upload_mib_per_day = 0;
+    let cluster = Cluster::with(config);
+    let path = cluster.upload_path("eve", "", 1).await;
+
+    // Each counts as 258 KiB of 250 MiB.
+    for host in (1..=4).cycle().take(992) {
+        assert_eq!(cluster.put_from(host, &path, "a").await, 200);
+    }
+    assert_eq!(cluster.put_from(5, &path, "a").await, 429);
+    let other = cluster.upload_path("ann", "", 1).await;
+    assert_eq!(cluster.put_from(5, &other, "a").await, 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn file_of_a_draft_outlasts_a_night_and_expires_within_a_day_unless_a_ticket_keeps_it() {
     let cluster = Cluster::start();
     let fra = &cluster.nodes[0];
