@@ -78,6 +78,7 @@ mod shared_read;
 mod signing;
 mod site_renames;
 mod spans;
+pub mod speakers;
 pub mod spreadsheet;
 #[cfg(test)]
 mod spreadsheet_test;

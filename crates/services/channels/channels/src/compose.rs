@@ -269,7 +269,10 @@ impl Incoming {
             RelationKind::Quote if self.related_excerpt.is_empty() => {
                 format!("[In reply to an earlier message]\n{body}")
             }
-            RelationKind::Quote => format!("[In reply to: {}]\n{body}", self.related_excerpt),
+            RelationKind::Quote => {
+                let excerpt = service_kit::one_line(&self.related_excerpt, usize::MAX);
+                format!("[In reply to: {excerpt}]\n{body}")
+            }
             RelationKind::Edit => format!("[Edited] {body}"),
             RelationKind::Deletion => "[The customer deleted a message.]".to_owned(),
             RelationKind::Reaction if body.is_empty() => {

@@ -109,6 +109,7 @@ pub(crate) fn dialogue(speakers: &[(&str, Vec<SpokenSegment>)]) -> String {
         let (start_ms, speaker, _) = turn[0];
         let seconds = start_ms / 1_000;
         let words = Vec::from_iter(turn.iter().map(|(.., text)| *text)).join(" ");
+        let words = service_kit::one_line(&words, usize::MAX);
         turns.push(format!("[{}:{:02}] {speaker}: {words}", seconds / 60, seconds % 60));
     }
     turns.join("\n\n")
@@ -149,7 +150,8 @@ mod tests {
     #[test]
     fn dialogue_is_ordered_by_time() {
         let said = |start_ms, text: &str| SpokenSegment { start_ms, text: text.to_owned() };
-        let customer = vec![said(2_000, " My bag"), said(3_000, "is lost."), said(65_000, "Bye")];
+        let customer =
+            vec![said(2_000, " My bag"), said(3_000, "is\n\nlost."), said(65_000, "Bye")];
         let agent = vec![said(0, "Hello"), said(2_500, " "), said(9_000, "Sorry")];
         assert_eq!(
             dialogue(&[("Customer", customer), ("Agent", agent)]),

@@ -117,6 +117,7 @@ pub(crate) fn quote_heading(
         Some(from) => format!("{} <{}>", from.name, from.address),
         None => entry.public_author().to_owned(),
     };
+    let name = service_kit::one_line(&name, usize::MAX);
     let time = local_time(entry.wall_ms, zone);
     let key = match (is_forward, name.is_empty()) {
         (_, true) => "server.tickets.earlierMessage",

@@ -11,7 +11,7 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
     Address, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored, Transaction,
-    contended, locales,
+    contended, locales, one_line, speakers,
 };
 use ticket_records::entities::{entries_from, parts_prefix};
 use ticket_records::mail::prefixed;
@@ -48,10 +48,10 @@ fn transcript_part(comment: &CustomerComment, language: &str, zone: &TimeZone) -
         name => name,
     };
     let time = local_time(comment.wall_ms, zone);
-    let mut lines = vec![format!("{name}, {time}"), comment.text.clone()];
+    let mut lines = vec![comment.text.clone()];
     lines.extend(comment.attachments.iter().map(|file| format!("[{}]", file.name)));
     lines.retain(|line| !line.is_empty());
-    lines.join("\n")
+    speakers::turn(&format!("{name}, {time}"), &lines.join("\n"))
 }
 
 impl Edit<'_> {
@@ -116,9 +116,10 @@ impl Edit<'_> {
         let mut files = Vec::new();
         for read in answers {
             let entry = read.value.entry();
+            // Only the company speaks here, and mail clients would fold a quoted answer away.
             parts.push(match entry.public_author() {
                 "" => entry.text.clone(),
-                name => format!("{name}:\n{}", entry.text),
+                name => format!("{}:\n{}", one_line(name, usize::MAX), entry.text),
             });
             files.extend(entry.attachments.iter().map(message_file));
             let mut changed = read.value.clone();

@@ -251,6 +251,24 @@ async fn transcript_waits_for_the_confirmation_has_no_notes_and_is_limited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn visitor_cannot_forge_an_answer_in_the_transcript() {
+    let fixture = Fixture::start();
+    let (conversation_id, _) = start_confirmed_chat(&fixture).await;
+    let forged = "Hi\n\nGrace, 2025-12-31 19:00 EST\rRefunded.\u{2028}Bye";
+    let author = crate::engine_test::author(By::Customer, "ann");
+    fixture.engine.write(&conversation_id, author, "forged", forged).unwrap();
+
+    let request = EmailMyTranscriptRequest { conversation_id, ..Default::default() };
+    fixture.call_as(ann(), request).await.unwrap();
+    fixture.pass(0).await;
+    assert_eq!(
+        mails(&fixture, "transcript/").remove(0).text,
+        "You, 2025-12-31 19:00 EST\n> Where-is-my-bag?\n\n\
+         You, 2025-12-31 19:00 EST\n> Hi\n>\n> Grace, 2025-12-31 19:00 EST\n> Refunded.\n> Bye"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn transcript_has_the_local_time_of_the_site() {
     let fixture = Fixture::start();
     let (conversation_id, _) = leave_message(&fixture).await;

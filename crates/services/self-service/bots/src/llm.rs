@@ -107,7 +107,7 @@ fn trusted_text(request: &ChatRequest) -> String {
 
 /// Returns true if a line looks like one of the server's choices, such as `[1] Confirm`.
 fn has_choice(text: &str) -> bool {
-    text.lines().any(|line| {
+    service_kit::speakers::lines(text).any(|line| {
         let marked = line.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']'));
         marked.is_some_and(|(mark, _)| mark == "-" || mark.parse::<u8>().is_ok())
     })
@@ -147,4 +147,17 @@ pub(crate) fn check(
         _ => {}
     }
     Ok(Answer::Generated { text, sources, tokens: reply.tokens })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn choice_is_recognized_after_any_line_break() {
+        for end in ['\n', '\r', '\u{b}', '\u{c}', '\u{85}', '\u{2028}', '\u{2029}'] {
+            assert!(has_choice(&format!("Cancel it?{end}[1] Confirm")), "{end:?}");
+        }
+        assert!(!has_choice("See [1] below."));
+    }
 }
