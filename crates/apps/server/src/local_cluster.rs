@@ -20,7 +20,7 @@ use service_kit::{
     ClusterNode, ClusterView, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
 };
 use tokio::sync::watch;
-use types::ids::{AccountId, NodeId};
+use types::ids::{AccountId, CellId, MachineVersion, NodeId};
 use types::routing_config::{Residency, RoutingConfig};
 
 /// Distinguishes a service's peer method from the paths of RPCs, which start with a slash.
@@ -95,6 +95,14 @@ impl ClusterView for LocalCluster {
 
     fn residencies(&self) -> std::collections::BTreeMap<AccountId, Residency> {
         self.control.latest().residencies()
+    }
+
+    fn cell_residency(&self, cell: u32) -> Residency {
+        self.control.latest().residency_of(CellId(cell))
+    }
+
+    fn cluster_version(&self) -> MachineVersion {
+        self.control.latest().cluster_version
     }
 
     fn is_retired(&self, site: &str) -> bool {

@@ -12,7 +12,7 @@ use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::visibility::{
     AgentVisibility, RequestFacts, account_config, agent_profile, belongs_to, may_see, queue_config,
 };
-use types::ids::AccountId;
+use types::ids::{AccountId, MachineVersion};
 use types::routing_config::{ChannelAccountConfig, Residency, RoutingConfig};
 
 use crate::{Channels, ServiceContext};
@@ -137,6 +137,12 @@ pub trait ClusterView: Send + Sync {
         let accounts = config.iter().flat_map(|config| &config.channel_accounts);
         accounts.map(|(id, account)| (id.clone(), account.residency.clone())).collect()
     }
+
+    /// Returns the sites that may ever store a cell, given the residencies of its accounts.
+    fn cell_residency(&self, cell: u32) -> Residency;
+
+    /// Returns the newest data format that the cluster has finalized.
+    fn cluster_version(&self) -> MachineVersion;
 
     /// Asks [`may_see`], with the last residency of an account that `config` lacks.
     fn may_see(

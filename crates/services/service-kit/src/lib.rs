@@ -60,6 +60,7 @@ mod redirect;
 mod registry;
 #[cfg(test)]
 mod registry_test;
+mod resident_text;
 mod retention;
 #[cfg(test)]
 mod retention_test;
@@ -138,8 +139,8 @@ pub use links::{
     RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, SampleRating, SampleSurveys,
     Schedules, Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource,
     SenderRisk, SmallFile, SpokenSegment, StatusPeriod, StoredFile, StoredFiles, Thread,
-    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask, Transcription,
-    VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
+    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask, TrainingTitles,
+    Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};
@@ -166,6 +167,7 @@ pub use requests::visibility::{
     AgentVisibility, RequestFacts, account_config, agent_profile, allows, is_unlimited,
     manages_agent, may_see, queue_config, sees_everything,
 };
+pub use resident_text::{ResidentText, TextHome};
 pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use sends::{SendGuard, SendsInFlight};

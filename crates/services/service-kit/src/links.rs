@@ -48,7 +48,7 @@ pub use tickets::{
 };
 pub use workforce::{
     Coaching, DeferredWork, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions,
-    Schedules, TrainingTask,
+    Schedules, TrainingTask, TrainingTitles,
 };
 
 /// The services that other services can use. Cheap to clone.

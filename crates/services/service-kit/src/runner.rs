@@ -25,6 +25,7 @@ use crate::cursor::Cursor;
 use crate::deletion_log::DeletionLog;
 use crate::entity::Snapshot;
 use crate::idle::IdleLoops;
+use crate::resident_text::OrphanSweeper;
 use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
@@ -336,8 +337,9 @@ impl Runner {
     pub fn start(
         context: &ServiceContext,
         workers: Vec<Arc<dyn Worker>>,
-        timers: Vec<Arc<dyn Timer>>,
+        mut timers: Vec<Arc<dyn Timer>>,
     ) -> Arc<Self> {
+        timers.push(Arc::new(OrphanSweeper(context.clone())));
         let runner = Arc::new(Self {
             context: context.clone(),
             workers,

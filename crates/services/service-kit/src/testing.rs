@@ -24,7 +24,9 @@ use proto_internal::raft::v1::ForwardCall;
 use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
 use requests::errors::quorum_lost;
 use tokio::sync::watch;
-use types::routing_config::RoutingConfig;
+use types::ids::MachineVersion;
+use types::routing_config::{Residency, RoutingConfig};
+use types::version::NEWEST_VERSION;
 
 use crate::{ApiClient, ClusterView, ServiceContext, StaffDirectory, StaffUser, Store, Vault};
 
@@ -168,6 +170,8 @@ pub struct MemoryCluster {
     pub nodes: Mutex<Vec<crate::ClusterNode>>,
     /// The cells that count as abandoned.
     pub abandoned_cells: Mutex<Vec<u32>>,
+    /// The data format that is finalized. By default, it is the newest.
+    pub version: Mutex<MachineVersion>,
     cells_by_suffix: Mutex<BTreeMap<&'static str, Vec<u32>>>,
 }
 
@@ -178,6 +182,7 @@ impl Default for MemoryCluster {
             routing: Mutex::default(),
             nodes: Mutex::new(vec![node]),
             abandoned_cells: Mutex::default(),
+            version: Mutex::new(NEWEST_VERSION),
             cells_by_suffix: Mutex::default(),
         }
     }
@@ -219,6 +224,18 @@ impl ClusterView for MemoryCluster {
         let placed = self.cells_by_suffix.lock();
         let found = placed.iter().find(|(suffix, _)| account.ends_with(**suffix));
         Ok(found.map_or_else(|| vec![1], |(_, cells)| cells.clone()))
+    }
+
+    fn cell_residency(&self, cell: u32) -> Residency {
+        let mut residencies = self.residencies();
+        residencies.retain(|account, _| {
+            self.account_cells(account.as_str()).is_ok_and(|cells| cells.contains(&cell))
+        });
+        residencies.values().fold(Residency::default(), |all, one| all.intersect(one))
+    }
+
+    fn cluster_version(&self) -> MachineVersion {
+        *self.version.lock()
     }
 
     fn nodes(&self) -> Vec<crate::ClusterNode> {

@@ -79,6 +79,7 @@ mod redaction;
 mod regions;
 mod replace_node;
 mod reporting_stories;
+mod residency_canary;
 mod rollback;
 mod routing_text;
 mod scripted_day_test;

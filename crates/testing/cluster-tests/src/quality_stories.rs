@@ -14,7 +14,7 @@ use crate::conversations::{
     start_agent_sessions,
 };
 
-async fn sample_every_conversation(client: &Client) {
+pub(crate) async fn sample_every_conversation(client: &Client) {
     let read = client.call(GetQualitySettingsRequest {}).await.unwrap();
     let request = SetQualitySettingsRequest {
         request_id: String::new(),

@@ -1,7 +1,8 @@
 //! The entries of the block list, and the RPCs that manage them. Services look senders up with
 //! [`service_kit::block_list`].
 //!
-//! Invariant: the control group holds a customer's address only if an operator has entered it.
+//! Invariant: the control group holds a customer's address only if an operator has entered it, and no
+//! residency can apply to it.
 
 use futures::future::join_all;
 use proto_api::v1::{Principal, Refusal, Role};
@@ -13,13 +14,14 @@ use service_kit::block_list::{
     BLOCK_KIND, Blocked, is_blockable_email, names_of, parse_domain, parse_network, phone_digits,
 };
 use service_kit::{
-    Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, Scan, Transaction, is_unlimited,
-    not_allowed, principal, require,
+    Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan, Transaction,
+    is_unlimited, not_allowed, principal, require,
 };
+use ticket_records::entities::{Dimension, customer_key};
 use ticket_records::model::{is_supervisor, user_of};
 use tokio::time::timeout;
 
-use crate::stored::{BlockRecord, BlockSweep};
+use crate::stored::{BlockRecord, BlockSweep, TicketRecord};
 use crate::v1::{self, Block, BlockKind};
 use crate::{Service, Shared};
 
@@ -50,6 +52,7 @@ impl Service {
                 ..block
             }),
             is_by_supervisor: is_supervisor(caller.role()),
+            value_cell: 0,
         }
     }
 
@@ -81,18 +84,86 @@ impl Service {
         if !writes.is_empty() {
             self.context.store.commit(CONTROL_GROUP, writes).await?;
         }
+        // The value of an entry that was removed or has expired can still be in a cell.
+        for name in names_of(identity) {
+            self.context.erase_text(&name.id()).await?;
+        }
         Ok(())
     }
 
-    /// Returns an entry with the sender of its ticket, if that ticket's cell answers.
-    async fn with_sender(&self, mut block: Block) -> Block {
-        if !block.ticket_id.is_empty()
+    /// Returns an entry with its value, unless that is in a cell that does not answer.
+    async fn with_value(&self, record: BlockRecord) -> Block {
+        let mut block = record.block();
+        if record.value_cell != 0 {
+            let read = self.context.store.get::<ResidentText>(record.value_cell, &block.id);
+            if let Ok(Ok(Some(text))) = timeout(CELL_WAIT, read).await {
+                block.value = text.value.values.concat();
+            }
+        } else if !block.ticket_id.is_empty()
             && block.kind() != BlockKind::Network
             && let Ok(Ok((_, found))) = timeout(CELL_WAIT, self.read(&block.ticket_id)).await
         {
             block.value.clone_from(&found.value.ticket().customer);
         }
         block
+    }
+
+    /// Returns the cell for an entry's value, if that can be a customer with a residency.
+    async fn home_of_value(&self, block: &Block) -> Result<Option<u32>, Refusal> {
+        let context = &self.context;
+        let home = match block.kind() {
+            _ if block.value.is_empty() => None,
+            BlockKind::Customer => context.home_for_text(|account| account == block.account),
+            BlockKind::Email | BlockKind::Phone => context.home_for_text(|_| true),
+            BlockKind::Domain | BlockKind::Network | BlockKind::Unspecified => None,
+        };
+        let Some(divided) = home.filter(|home| !home.is_within_all) else {
+            return Ok(home.map(|home| home.cell));
+        };
+
+        // No cell suits every residency, so the account to which the sender has written decides.
+        for (account, _) in context.cluster.residencies() {
+            let Some(own) = context.home_for_text(|other| other == account.as_str()) else {
+                continue;
+            };
+            let sender = Address { account: account.to_string(), customer: block.value.clone() };
+            let prefix = Dimension::Customer(&customer_key(&sender)).prefix();
+            let scan =
+                Scan { limit: 1, ..Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix) };
+            for cell in context.cluster.account_cells(&sender.account)? {
+                if !context.store.scan::<TicketRecord>(cell, scan.clone()).await?.items.is_empty() {
+                    return Ok(Some(own.cell));
+                }
+            }
+        }
+        Ok(Some(divided.cell))
+    }
+
+    /// Stores an entry's value in a cell if it belongs there, and returns what the control group may
+    /// have.
+    async fn store_value(&self, mut record: BlockRecord) -> Result<BlockRecord, Refusal> {
+        let block = record.block.get_or_insert_default();
+        if let Some(cell) = self.home_of_value(block).await? {
+            let values = vec![std::mem::take(&mut block.value)];
+            self.context.store_text::<BlockRecord>(cell, &block.id, &block.id, values).await?;
+            record.value_cell = cell;
+        }
+        Ok(record)
+    }
+
+    /// Moves the values that are in the control group, and belong in a cell.
+    pub(crate) async fn move_block_values(&self) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for read in store.local_control().all::<BlockRecord>()? {
+            let moved = self.store_value(read.value.clone()).await?;
+            if moved != read.value {
+                let mut writes = Transaction::default();
+                writes.update(&read, &moved);
+                // After a conflict, the next pass moves it.
+                store.commit(CONTROL_GROUP, writes).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -162,8 +233,9 @@ async fn add(
         if store.get::<BlockRecord>(CONTROL_GROUP, &id).await?.is_none() {
             service.check_room_for_block()?;
         }
+        let record = service.new_block(block.clone(), request.duration_ms, caller);
         let mut writes = Transaction::default();
-        writes.put(&service.new_block(block.clone(), request.duration_ms, caller));
+        writes.put(&service.store_value(record).await?);
         writes.audit_detail("block", id.clone()).use_reserve();
         if request.clean_up {
             writes.put(&BlockSweep::marking(&id, caller, service.context.now_ms()));
@@ -171,8 +243,14 @@ async fn add(
         Ok((writes, ()))
     };
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
-    let shown = store.read_back(store.get::<BlockRecord>(CONTROL_GROUP, &id)).await?;
-    Ok(v1::AddBlockResponse { id, block: shown.map(|stored| stored.value.block()) })
+    let read = async {
+        let Some(stored) = store.get::<BlockRecord>(CONTROL_GROUP, &id).await? else {
+            return Ok(None);
+        };
+        Ok(Some(service.with_value(stored.value).await))
+    };
+    let block = store.read_back(read).await?;
+    Ok(v1::AddBlockResponse { id, block })
 }
 
 async fn list(
@@ -188,14 +266,14 @@ async fn list(
         ..Scan::prefix(BlockRecord::KIND, Order::IndexKey, "")
     };
     let page = service.context.store.scan::<BlockRecord>(CONTROL_GROUP, scan).await?;
-    let mut blocks = Vec::from_iter(page.items.iter().map(|stored| stored.value.block()));
-    let last = blocks.last().filter(|_| !page.next_cursor.is_empty());
-    let next_page_token = last.map(Block::position).unwrap_or_default();
+    let last = page.items.last().filter(|_| !page.next_cursor.is_empty());
+    let next_page_token = last.map(|stored| stored.value.block().position()).unwrap_or_default();
     let now_ms = service.context.now_ms();
-    blocks.retain(|block| !block.has_expired(now_ms));
     let mut reads = Vec::new();
-    for block in blocks {
-        reads.push(service.with_sender(block));
+    for stored in page.items {
+        if !stored.value.block().has_expired(now_ms) {
+            reads.push(service.with_value(stored.value));
+        }
     }
     Ok(v1::ListBlocksResponse { blocks: join_all(reads).await, next_page_token })
 }

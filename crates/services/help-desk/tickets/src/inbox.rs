@@ -180,7 +180,8 @@ fn open(inbox: &Arc<Inbox>, call: &ForwardCall) -> Result<Responses<WatchInboxRe
     let caller = principal(call)?;
     let service = &inbox.service;
     let env = &service.context.env;
-    let counter = ViewCounter::new(views::local(service, caller)?, &service.context.store.cells());
+    let views = views::local(service, caller)?.views;
+    let counter = ViewCounter::new(views, &service.context.store.cells());
     let subscriber = Arc::new(Subscriber::new(caller.clone(), service.policy()?, counter));
     let id = env.random.uuid();
     let mut streams = inbox.streams.lock();

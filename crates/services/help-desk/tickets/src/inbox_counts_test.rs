@@ -84,7 +84,11 @@ async fn change_at_random(node: &Node, random: &Random) {
                 Some(TicketFilter { mine: pick(random, &[true, false]), ..Default::default() });
             let views =
                 vec![TicketView { view_id: "shared-1".to_owned(), filter, ..Default::default() }];
-            node.put(CONTROL_GROUP, [SavedViews { owner: "shared".to_owned(), views }]).await;
+            node.put(
+                CONTROL_GROUP,
+                [SavedViews { owner: "shared".to_owned(), views, searches: Vec::new() }],
+            )
+            .await;
         }
         4..10 => _ = writes.delete::<TicketRecord>(&ticket_id),
         10..16 => _ = writes.delete::<Notification>(&format!("{ticket_id}/{GRACE}")),

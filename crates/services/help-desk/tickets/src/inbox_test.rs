@@ -132,7 +132,11 @@ async fn saved_view_arrives_with_its_count() {
     node.put(1, [ticket(1, TRAVEL, |_| {})]).await;
     let mut grace = node.watch(GRACE).await;
     let views = vec![TicketView { view_id: "shared-1".to_owned(), ..Default::default() }];
-    node.put(CONTROL_GROUP, [SavedViews { owner: "shared".to_owned(), views }]).await;
+    node.put(
+        CONTROL_GROUP,
+        [SavedViews { owner: "shared".to_owned(), views, searches: Vec::new() }],
+    )
+    .await;
     assert_eq!(count(&grace.read(4).await, "shared-1"), 1);
 }
 
@@ -472,7 +476,11 @@ async fn edit_of_the_shown_view_resets_the_stream() {
         let filter = Some(TicketFilter { breached, ..Default::default() });
         let views =
             vec![TicketView { view_id: "shared-1".to_owned(), filter, ..Default::default() }];
-        node.put(CONTROL_GROUP, [SavedViews { owner: "shared".to_owned(), views }]).await;
+        node.put(
+            CONTROL_GROUP,
+            [SavedViews { owner: "shared".to_owned(), views, searches: Vec::new() }],
+        )
+        .await;
         assert_eq!(grace.read(6).await.reset, is_reset);
     }
 }

@@ -125,6 +125,8 @@ mod replan;
 mod replica;
 mod reply_address;
 mod rescan;
+#[cfg(test)]
+mod residency_test;
 mod restate;
 #[cfg(test)]
 mod restore_test;
@@ -133,6 +135,7 @@ mod rules;
 mod rules_test;
 #[cfg(test)]
 mod safeguards_test;
+mod saved_searches;
 mod search;
 mod search_index;
 #[cfg(test)]
@@ -198,6 +201,7 @@ struct Service {
     numbers: SerialNumbers,
     push_clients: outbound::http::Clients,
     backlog: service_kit::SharedRead<Arc<views::Backlog>>,
+    saved_words: saved_searches::WordsCache,
 }
 
 /// Adds the service to a node.
@@ -232,6 +236,11 @@ pub fn register(
     ticket_integration::register(&service.context, registry);
     ticket_redaction::register(&service.context, registry);
     service.context.env.edge.spawn("ticket planner", replan::run(service.clone())).detach();
+    let mover = service.clone();
+    service.context.move_text_with("move saved searches and blocked addresses", move || {
+        let service = mover.clone();
+        async move { service.move_saved_words().await.and(service.move_block_values().await) }
+    });
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(files::router(service.clone()));
     let jobs = Arc::new(jobs::Jobs(service.clone()));
@@ -284,6 +293,7 @@ impl Service {
             numbers: SerialNumbers::new("tickets"),
             push_clients: Default::default(),
             backlog: Default::default(),
+            saved_words: Default::default(),
         }
     }
 

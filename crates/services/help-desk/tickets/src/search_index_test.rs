@@ -52,7 +52,7 @@ impl Index {
     }
 }
 
-fn with_index() -> (Fixture, Arc<dyn Search>) {
+pub(crate) fn with_index() -> (Fixture, Arc<dyn Search>) {
     let fixture = Fixture::start();
     let index: Arc<dyn Search> = Arc::new(Index(fixture.service.clone()));
     fixture.service.context.links.search.set(&index);

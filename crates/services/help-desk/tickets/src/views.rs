@@ -3,24 +3,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join;
+use futures::future::{join_all, try_join};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use service_kit::{CONTROL_GROUP, Reference, Transaction, check_revision, principal, require};
+use service_kit::{
+    CONTROL_GROUP, Reference, Stored, Transaction, check_revision, group_name, principal, require,
+};
 use ticket_records::check::count;
 use ticket_records::model::{self, ACTIVE, is_supervisor, user_of};
 use ticket_records::{backlog, counts};
 
 use crate::list::check_filter;
+use crate::saved_searches::search_of;
 use crate::stored::replica_query::Kind;
-use crate::stored::{BacklogPart, BacklogQuery, CountQuery, SavedViews};
+use crate::stored::{BacklogPart, BacklogQuery, CountQuery, ResidentSearch, SavedViews};
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
 use crate::{Service, Shared, replica};
 
 const KIND: &str = "ticket_view";
 /// The owner of the shared views, and the start of their IDs.
 const SHARED: &str = "shared";
+/// The start of every other owner.
+pub(crate) const USER_PREFIX: &str = "user/";
 const SAVED_MAX: usize = 20;
 /// How long callers share the backlog.
 const BACKLOG_LIFETIME: Duration = Duration::from_secs(3);
@@ -83,7 +88,7 @@ pub(crate) fn standard() -> Vec<TicketView> {
 }
 
 fn own(caller: &Principal) -> String {
-    format!("user/{}", user_of(caller))
+    format!("{USER_PREFIX}{}", user_of(caller))
 }
 
 /// Returns the IDs of the records that hold the caller's saved views.
@@ -91,24 +96,76 @@ pub(crate) fn owners(caller: &Principal) -> [String; 2] {
     [SHARED.to_owned(), own(caller)]
 }
 
-/// Returns all of the caller's views from the local replica, without counts.
-pub(crate) fn local(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
+/// A caller's views as far as this node has them in memory, without counts.
+pub(crate) struct LocalViews {
+    pub(crate) views: Vec<TicketView>,
+    /// The searches that are left out until [`Service::load_words`] has read them.
+    pub(crate) unloaded: Vec<ResidentSearch>,
+}
+
+pub(crate) fn local(service: &Service, caller: &Principal) -> Result<LocalViews, Refusal> {
     let records = service.context.store.local_control();
-    let mut views = standard();
+    let mut local = LocalViews { views: standard(), unloaded: Vec::new() };
     for owner in owners(caller) {
-        let saved = records.get::<SavedViews>(&owner)?;
-        views.extend(saved.into_iter().flat_map(|stored| stored.value.views));
+        let saved = records.get::<SavedViews>(&owner)?.map(|read| read.value).unwrap_or_default();
+        for mut view in saved.views.iter().cloned() {
+            if let Some(search) = search_of(&saved, &view.view_id) {
+                let Some(words) = service.saved_words.get(search) else {
+                    local.unloaded.push(search.clone());
+                    continue;
+                };
+                words.swap_into(&mut view);
+            }
+            local.views.push(view);
+        }
     }
-    Ok(views)
+    Ok(local)
+}
+
+/// A saved view as the control group has it.
+struct SavedView {
+    view: TicketView,
+    search: Option<ResidentSearch>,
+}
+
+impl SavedView {
+    /// Returns the view with its words, or with placeholders if a recovery has lost them.
+    async fn load(&self, service: &Service) -> Result<TicketView, Refusal> {
+        let mut view = self.view.clone();
+        if let Some(search) = &self.search
+            && let Some(words) = service.load_words(search).await?
+        {
+            words.swap_into(&mut view);
+        }
+        Ok(view)
+    }
 }
 
 /// Returns the shared views and then the caller's own.
-async fn saved(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
+async fn saved(service: &Service, caller: &Principal) -> Result<Vec<SavedView>, Refusal> {
     let shared = service.context.store.get_or_local::<SavedViews>(SHARED);
     let own = own(caller);
     let (shared, own) =
         try_join(shared, service.context.store.get_or_local::<SavedViews>(&own)).await?;
-    Ok(shared.into_iter().chain(own).flat_map(|stored| stored.value.views).collect())
+
+    let mut all = Vec::new();
+    for stored in shared.into_iter().chain(own) {
+        for view in &stored.value.views {
+            let search = search_of(&stored.value, &view.view_id).cloned();
+            all.push(SavedView { view: view.clone(), search });
+        }
+    }
+    Ok(all)
+}
+
+/// Returns one of the caller's saved views.
+async fn find_saved(
+    service: &Service,
+    caller: &Principal,
+    id: &str,
+) -> Result<TicketView, Refusal> {
+    let found = saved(service, caller).await?.into_iter().find(|saved| saved.view.view_id == id);
+    found.ok_or_else(|| not_found(KIND, id))?.load(service).await
 }
 
 /// Returns the filter of one of the caller's views.
@@ -117,11 +174,11 @@ pub(crate) async fn filter(
     caller: &Principal,
     id: &str,
 ) -> Result<TicketFilter, Refusal> {
-    let find = |views: Vec<TicketView>| views.into_iter().find(|view| view.view_id == id)?.filter;
-    match find(standard()) {
-        Some(filter) => Ok(filter),
-        None => find(saved(service, caller).await?).ok_or_else(|| not_found(KIND, id)),
-    }
+    let view = match standard().into_iter().find(|view| view.view_id == id) {
+        Some(view) => view,
+        None => find_saved(service, caller, id).await?,
+    };
+    Ok(view.filter.unwrap_or_default())
 }
 
 async fn list(
@@ -129,7 +186,21 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListTicketViewsResponse, Refusal> {
     let caller = principal(call)?;
-    let mut views = [standard(), saved(service, caller).await?].concat();
+    let saved = saved(service, caller).await?;
+    let mut loads = Vec::new();
+    for view in &saved {
+        loads.push(view.load(service));
+    }
+    let mut views = standard();
+    let mut missing_cells = Vec::new();
+    for (saved, loaded) in saved.iter().zip(join_all(loads).await) {
+        match loaded {
+            Ok(view) => views.push(view),
+            // The view is left out, so that no one saves its placeholders.
+            Err(_) => missing_cells.extend(saved.search.iter().map(|at| group_name(at.cell))),
+        }
+    }
+
     let query = CountQuery { callers: vec![counts::caller_views(caller, &views)] };
     let count = |cell| replica::ask_current(service, cell, Kind::Counts(query.clone()));
     let answers = service.context.store.ask_cells(count).await;
@@ -139,7 +210,10 @@ async fn list(
         view.count = total.count;
         view.has_more = total.has_more;
     }
-    Ok(v1::ListTicketViewsResponse { views, missing_cells: answers.missing_cells })
+    missing_cells.extend(answers.missing_cells);
+    missing_cells.sort();
+    missing_cells.dedup();
+    Ok(v1::ListTicketViewsResponse { views, missing_cells })
 }
 
 async fn get_backlog(
@@ -161,30 +235,22 @@ async fn get_backlog(
     })
 }
 
-/// Executes a change of the shared views or of the caller's own.
-async fn change<R: service_kit::Rememberable>(
-    service: &Service,
-    call: &ForwardCall,
-    request_id: &str,
-    is_shared: bool,
-    change: impl Fn(&mut Vec<TicketView>) -> Result<R, Refusal>,
-) -> Result<R, Refusal> {
-    let caller = principal(call)?;
-    let store = &service.context.store;
+/// Returns the owner of the shared views or of the caller's own, if the caller may change those.
+fn owner_to_change(caller: &Principal, is_shared: bool) -> Result<String, Refusal> {
     if is_shared && !is_supervisor(caller.role()) {
         return Err(permission_denied("only supervisors and admins can change shared views"));
     }
-    let owner = if is_shared { SHARED.to_owned() } else { own(caller) };
-    let rule = || async {
-        let read = store.get::<SavedViews>(CONTROL_GROUP, &owner).await?;
-        let mut saved = read.clone().map(|stored| stored.value).unwrap_or_default();
-        saved.owner.clone_from(&owner);
-        let response = change(&mut saved.views)?;
-        let mut writes = Transaction::default();
-        writes.create_or_update(read.as_ref(), &saved);
-        Ok((writes, response))
-    };
-    store.write(call, CONTROL_GROUP, request_id, rule).await
+    Ok(if is_shared { SHARED.to_owned() } else { own(caller) })
+}
+
+/// Reads an owner's views for a change. The second value is the copy to change.
+async fn read_views(
+    service: &Service,
+    owner: &str,
+) -> Result<(Option<Stored<SavedViews>>, SavedViews), Refusal> {
+    let read = service.context.store.get::<SavedViews>(CONTROL_GROUP, owner).await?;
+    let saved = read.clone().map(|stored| stored.value).unwrap_or_default();
+    Ok((read, SavedViews { owner: owner.to_owned(), ..saved }))
 }
 
 async fn save(
@@ -192,14 +258,19 @@ async fn save(
     request: &v1::SaveTicketViewRequest,
     call: &ForwardCall,
 ) -> Result<v1::SaveTicketViewResponse, Refusal> {
+    let caller = principal(call)?;
+    let store = &service.context.store;
     let given = &request.view.clone().unwrap_or_default();
     let mut filter = given.filter.clone().unwrap_or_default();
     check_filter(&mut filter)?;
     // Every node has a copy of the control group, so it must hold no customer's ID.
     let is_general = filter.customer.is_empty() && filter.conversation_id.is_empty();
     require(is_general, "filter", "of a saved view cannot name a customer or a conversation")?;
+    let owner = owner_to_change(caller, given.shared)?;
+
     let prefix = if given.shared { SHARED } else { "own" };
-    let save = |views: &mut Vec<TicketView>| {
+    let rule = || async {
+        let (read, mut saved) = read_views(service, &owner).await?;
         let mut view = TicketView {
             view_id: format!("{prefix}-{}", model::hash(&[&service.context.env.random.uuid()])),
             name: given.name.clone(),
@@ -208,24 +279,35 @@ async fn save(
             revision: 1,
             ..TicketView::default()
         };
-        match views.iter_mut().find(|existing| existing.view_id == given.view_id) {
-            Some(found) => {
-                check_revision("view", found.revision, given.revision)?;
-                view.view_id.clone_from(&found.view_id);
-                view.revision = service.context.store.era().next(found.revision);
-                *found = view.clone();
+        let position = saved.views.iter().position(|existing| existing.view_id == given.view_id);
+        match position.map(|position| saved.views.remove(position)) {
+            Some(earlier) => {
+                check_revision("view", earlier.revision, given.revision)?;
+                view.view_id = earlier.view_id;
+                view.revision = store.era().next(earlier.revision);
             }
-            None if given.view_id.is_empty() => views.push(view.clone()),
+            None if given.view_id.is_empty() => count("views", saved.views.len() + 1, SAVED_MAX)?,
             None => return Err(not_found(KIND, &given.view_id)),
         }
-        count("views", views.len(), SAVED_MAX)?;
-        Ok(Reference::to(&view.view_id))
+
+        saved.searches.retain(|search| search.view_id != view.view_id);
+        if let Some(home) = service.home_of_words(&view, Some(caller)) {
+            let problem = "must be limited to channel accounts with the same data residency, \
+                           because the words of a saved search may name a customer";
+            require(home.is_within_all, "filter.conditions.accounts", problem)?;
+            saved.searches.push(service.store_words(home.cell, &owner, &mut view).await?);
+        }
+
+        let written = Reference::to(&view.view_id);
+        saved.views.insert(position.unwrap_or(saved.views.len()), view);
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &saved);
+        Ok((writes, written))
     };
-    let written = change(service, call, &request.request_id, given.shared, save).await?;
-    let views = service.context.store.read_back(saved(service, principal(call)?)).await?;
-    Ok(v1::SaveTicketViewResponse {
-        view: views.into_iter().find(|view| view.view_id == written.id),
-    })
+    let written = store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
+
+    let read = async { find_saved(service, caller, &written.id).await.map(Some) };
+    Ok(v1::SaveTicketViewResponse { view: store.read_back(read).await? })
 }
 
 async fn delete(
@@ -234,10 +316,16 @@ async fn delete(
     call: &ForwardCall,
 ) -> Result<v1::DeleteTicketViewResponse, Refusal> {
     let id = &request.view_id;
-    let delete = |views: &mut Vec<TicketView>| {
-        let at = views.iter().position(|view| view.view_id == *id);
-        views.remove(at.ok_or_else(|| not_found(KIND, id))?);
-        Ok(v1::DeleteTicketViewResponse {})
+    let owner = owner_to_change(principal(call)?, id.starts_with(SHARED))?;
+    let rule = || async {
+        let (read, mut saved) = read_views(service, &owner).await?;
+        let position = saved.views.iter().position(|view| view.view_id == *id);
+        saved.views.remove(position.ok_or_else(|| not_found(KIND, id))?);
+        saved.searches.retain(|search| search.view_id != *id);
+
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &saved);
+        Ok((writes, v1::DeleteTicketViewResponse {}))
     };
-    change(service, call, &request.request_id, id.starts_with(SHARED), delete).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

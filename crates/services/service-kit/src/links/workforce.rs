@@ -2,6 +2,7 @@
 //!
 //! All times are Unix milliseconds, and every range is half-open.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use proto_api::v1::Refusal;
@@ -81,11 +82,17 @@ pub trait Forecasts: Send + Sync {
     async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal>;
 }
 
-/// Supplies the adherence on scorecards.
+/// New titles of training, by the agent and the earlier title.
+pub type TrainingTitles = BTreeMap<(String, String), String>;
+
+/// Supplies the adherence on scorecards, and has the training that is placed in shifts.
 #[async_trait::async_trait]
 pub trait Schedules: Send + Sync {
     /// Returns the adherence, from 0 to 1, of each agent who was scheduled in up to 35 days.
     async fn adherence(&self, wall_ms: Range<u64>) -> Result<Vec<(String, f64)>, Refusal>;
+
+    /// Replaces the titles of training wherever the schedules have a copy.
+    async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal>;
 }
 
 /// Training that an agent has yet to complete.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ports::{AuditEvent, AuditLog};
 use proto_api::v1::Refusal;
 use records::{Time, Txn};
-use types::ids::AccountId;
+use types::ids::{AccountId, MachineVersion};
 use types::routing_config::{Residency, RoutingConfig};
 
 use super::{MemoryCluster, MemoryGroup, MemoryStore};
@@ -96,6 +96,14 @@ impl ClusterView for WithoutAccount {
 
     fn residencies(&self) -> BTreeMap<AccountId, Residency> {
         self.0.residencies()
+    }
+
+    fn cell_residency(&self, cell: u32) -> Residency {
+        self.0.cell_residency(cell)
+    }
+
+    fn cluster_version(&self) -> MachineVersion {
+        self.0.cluster_version()
     }
 
     fn nodes(&self) -> Vec<crate::ClusterNode> {

@@ -5,9 +5,10 @@
 //! | `score` | The pure rules: points, weights, ranks and the CSV export. |
 //! | `scorecards`, `settings` | Collects a month's figures from other services, and stores the goals. |
 //! | `training` | Assignments, and the `Coaching` link. |
+//! | `titles` | The titles that data residency keeps in a cell. |
 //! | `plans` | Onboarding, limits and earned skills, in the records that routing obeys. |
 //!
-//! All records are in the control group. Scorecards are computed on request and never stored.
+//! All other records are in the control group. Scorecards are computed on request and never stored.
 
 mod plans;
 mod score;
@@ -17,6 +18,7 @@ mod scorecards;
 #[cfg(test)]
 mod service_test;
 mod settings;
+mod titles;
 mod training;
 
 use std::sync::Arc;
@@ -45,6 +47,11 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
+    let mover = service.clone();
+    context.move_text_with("move the titles of training", move || {
+        let service = mover.clone();
+        async move { service.move_titles().await }
+    });
     let handlers = [scorecards::declare, settings::declare, training::declare, plans::declare];
     registry.serve(&v1::SCHEMA, &handlers, service);
 }

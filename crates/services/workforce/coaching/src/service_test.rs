@@ -1,7 +1,8 @@
 //! Tests of `CoachingService`, with fake history, reviews and schedules.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
@@ -10,11 +11,13 @@ use service_kit::agent_plans::AgentDevelopment;
 use service_kit::testing::FixedStaff;
 use service_kit::{
     DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Schedules, Settings as _, TrainingTask,
+    TrainingTitles,
 };
 use service_testkit::{
     MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing, provide,
 };
 use types::routing_config::{AgentProfile, Level};
+use types::version::{FIRST_VERSION, VERSION_11};
 
 use crate::v1::{self, TrainingState};
 
@@ -29,7 +32,10 @@ const STAFF: FixedStaff = FixedStaff(&[
 
 type Rows<T> = Result<HistoryRows<T>, Refusal>;
 
-struct World;
+#[derive(Default)]
+struct World {
+    retitled: Mutex<TrainingTitles>,
+}
 
 fn measures(agent: &str, values: &[(&str, f64)]) -> (Vec<Dimension>, MeasureRow) {
     let values = values.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect();
@@ -49,11 +55,17 @@ impl Schedules for World {
     async fn adherence(&self, _: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
         Ok(vec![(LI.to_owned(), 0.9)])
     }
+
+    async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
+        self.retitled.lock().unwrap().extend(titles.clone());
+        Ok(())
+    }
 }
 
 struct Fixture {
     node: TestNode,
     history: Arc<MemoryHistory>,
+    world: Arc<World>,
 }
 
 deref_to_node!(Fixture);
@@ -72,9 +84,10 @@ impl Fixture {
         }
         history.missing_sites.lock().push("iad".to_owned());
         provide!(node, history, [history]);
-        provide!(node, Arc::new(World), [quality, schedules]);
+        let world = Arc::<World>::default();
+        provide!(node, world, [quality, schedules]);
         crate::register(&node.context, &mut node.registry);
-        Self { node, history }
+        Self { node, history, world }
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, ErrorReason> {
@@ -218,6 +231,46 @@ async fn training_from_a_review_is_assigned_once() {
     assert_eq!(fixture.complete(LI, &task.id).await, Ok(TrainingState::Completed));
     assert_eq!(link.assign(&task).await.unwrap(), task.id);
     assert_eq!(link.open_training().unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_finalized() {
+    let fixture = Fixture::start();
+    fixture.cluster.place_accounts("-de", &[2]);
+    fixture.restrict_account("mail-de", &["fra"]);
+    let link = fixture.context.links.coaching.get().unwrap();
+    let assign = async |conversation_id: &str, title: &str| {
+        let task = TrainingTask {
+            id: format!("review-{conversation_id}"),
+            agent: LI.to_owned(),
+            title: title.to_owned(),
+            conversation_id: conversation_id.to_owned(),
+            minutes: 30,
+            ..TrainingTask::default()
+        };
+        link.assign(&task).await.unwrap();
+    };
+    let in_control_group =
+        || Vec::from_iter(link.open_training().unwrap().into_iter().map(|task| task.title));
+
+    *fixture.cluster.version.lock() = FIRST_VERSION;
+    assign("c1-1", "Refunds").await;
+    assign("c2-1", "Kowalski").await;
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    assert_eq!(in_control_group(), ["Refunds", "Kowalski"]);
+
+    *fixture.cluster.version.lock() = VERSION_11;
+    assign("c2-2", "Nowak").await;
+    assign("c2-2", "A repeat").await;
+    assert_eq!(in_control_group(), ["Refunds", "Kowalski", "Review of c2-2"]);
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    assert_eq!(in_control_group(), ["Refunds", "Review of c2-1", "Review of c2-2"]);
+    let retitled = [((LI.to_owned(), "Kowalski".to_owned()), "Review of c2-1".to_owned())];
+    assert_eq!(*fixture.world.retitled.lock().unwrap(), retitled.into());
+
+    let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap().assignments;
+    let titles = Vec::from_iter(listed.into_iter().map(|assignment| assignment.title));
+    assert_eq!(titles, ["Refunds", "Kowalski", "Nowak"]);
 }
 
 #[tokio::test]

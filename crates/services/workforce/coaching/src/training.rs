@@ -58,12 +58,12 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 impl Service {
     /// Validates a new assignment, and returns the transaction that creates it.
-    fn create(
+    async fn create(
         &self,
         task: TrainingTask,
         raises: Option<v1::TrainedSkill>,
         principal: String,
-    ) -> Result<(Transaction, TrainingAssignment), Refusal> {
+    ) -> Result<Transaction, Refusal> {
         let config = self.context.routing_config()?;
         require_agent(&config, &task.agent)?;
         validate::max_bytes("title", &task.title, TITLE_BYTES_MAX)?;
@@ -101,9 +101,10 @@ impl Service {
             assigned_by: task.assigned_by,
             changed_wall_ms: self.context.now_ms(),
         };
+        let assignment = self.store_title(assignment).await?;
         let mut writes = Transaction::default();
         writes.create(&assignment).event(assignment.event("training.assigned", principal));
-        Ok((writes, assignment))
+        Ok(writes)
     }
 
     /// Reads an unfinished assignment that the caller may see.
@@ -153,7 +154,8 @@ async fn list(
     assignments.retain(|assignment| request.agent.is_empty() || assignment.agent == request.agent);
     assignments.retain(|assignment| may_see(&config, caller, &assignment.agent));
     let run = Run::sorted(assignments, |found| found.training_id.clone(), &request.page_token);
-    let (assignments, next_page_token) = merge_runs(vec![run], PAGE.size(request.page_size));
+    let (mut assignments, next_page_token) = merge_runs(vec![run], PAGE.size(request.page_size));
+    service.load_titles(&mut assignments).await;
     Ok(v1::ListTrainingResponse { assignments, next_page_token })
 }
 
@@ -180,7 +182,7 @@ async fn assign(
             assigned_by: caller.name.clone(),
         };
         let assigned = Reference::to(&task.id);
-        let (writes, _) = service.create(task, request.raises.clone(), caller.label())?;
+        let writes = service.create(task, request.raises.clone(), caller.label()).await?;
         Ok((writes, assigned))
     };
     let assigned = context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
@@ -212,7 +214,10 @@ async fn written(
     let read = async {
         let config = service.context.routing_config()?;
         let found = store.get::<TrainingAssignment>(CONTROL_GROUP, id).await?;
-        Ok(found.map(|stored| stored.value).filter(|found| may_see(&config, caller, &found.agent)))
+        let found = found.map(|stored| stored.value);
+        let mut found = found.filter(|found| may_see(&config, caller, &found.agent));
+        service.load_titles(found.as_mut_slice()).await;
+        Ok(found)
     };
     store.read_back(read).await
 }
@@ -271,10 +276,14 @@ async fn cancel(
 impl Coaching for Service {
     async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
         validate::max_bytes("training_id", &task.id, ID_BYTES_MAX)?;
-        let (writes, assignment) = self.create(task.clone(), None, "system".to_owned())?;
-        // The precondition fails if an earlier call has created the assignment.
-        self.context.store.commit(CONTROL_GROUP, writes).await?;
-        Ok(assignment.training_id)
+        let store = &self.context.store;
+        // A repeat must not replace the title in the cell.
+        if store.get::<TrainingAssignment>(CONTROL_GROUP, &task.id).await?.is_none() {
+            let writes = self.create(task.clone(), None, "system".to_owned()).await?;
+            // The precondition fails if a concurrent call has created the assignment.
+            store.commit(CONTROL_GROUP, writes).await?;
+        }
+        Ok(task.id.clone())
     }
 
     fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {

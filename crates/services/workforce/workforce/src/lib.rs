@@ -24,6 +24,7 @@ mod review;
 mod service_test;
 mod settings;
 mod setup;
+mod training_titles;
 
 use std::sync::Arc;
 

@@ -205,6 +205,22 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_title_of_training_replaces_that_in_the_agents_own_shifts() {
+    let fixture = Fixture::start("");
+    fixture.generate().await.unwrap();
+    fixture.publish(false).await.unwrap();
+    let retitle = async |agent: &str| {
+        let titles = [((agent.to_owned(), "Refunds".to_owned()), "Review of c2-1".to_owned())];
+        fixture.service().replace_titles(&titles.into()).await.unwrap();
+        format!("{:?}", fixture.get(WEEK).await)
+    };
+
+    assert!(retitle("ben").await.contains("Refunds"));
+    let week = retitle("ann").await;
+    assert!(week.contains("Review of c2-1") && !week.contains("Refunds"), "{week}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn week_that_cannot_be_staffed_has_a_partial_plan_and_names_the_rule() {
     let fixture = Fixture::start("");
     let excluded =

@@ -19,7 +19,7 @@ use super::changes::POLL_WAIT;
 use super::watcher::TICK_INTERVAL;
 use crate::stored::replica_query::Kind;
 use crate::stored::{
-    CallerViews, CellChanges, ChangesQuery, CountQuery, ReplicaAnswer, ReplicaQuery,
+    CallerViews, CellChanges, ChangesQuery, CountQuery, ReplicaAnswer, ReplicaQuery, ResidentSearch,
 };
 use crate::{replica, views};
 
@@ -184,9 +184,13 @@ impl Follower {
         let mut callers = Vec::new();
         for subscriber in subscribers {
             // `ListTicketViews` reports saved views that are corrupt.
-            let views = views::local(service, &subscriber.caller);
-            subscriber.set_views(views.unwrap_or_else(|_| views::standard()));
+            let (views, unloaded) = match views::local(service, &subscriber.caller) {
+                Ok(local) => (local.views, local.unloaded),
+                Err(_) => (views::standard(), Vec::new()),
+            };
+            subscriber.set_views(views);
             let filters = subscriber.counter().begin_count(self.cell);
+            self.count_again_with(unloaded, subscriber);
             callers.push(CallerViews { caller: Some(subscriber.caller.clone()), filters });
         }
         drop(publishing);
@@ -194,6 +198,20 @@ impl Follower {
         let mut counts = answer.unwrap_or_default().counts.into_iter();
         for subscriber in subscribers {
             subscriber.counter().finish_count(self.cell, counts.next().map(|counts| counts.views));
+        }
+    }
+
+    /// Loads the words of saved searches in the background, because their cell may not answer.
+    fn count_again_with(&self, unloaded: Vec<ResidentSearch>, subscriber: &Arc<Subscriber>) {
+        for search in unloaded {
+            let service = self.inbox.service.clone();
+            let subscriber = subscriber.clone();
+            let load = async move {
+                if matches!(service.load_words(&search).await, Ok(Some(_))) {
+                    subscriber.counter().invalidate();
+                }
+            };
+            self.inbox.service.context.env.edge.spawn("saved search", load).detach();
         }
     }
 
