@@ -8,6 +8,7 @@
 //! until it is retired, and still decrypts until it is erased. What must never change derives from
 //! the *lasting key* instead, which signs nothing.
 
+mod purpose;
 pub mod token;
 
 use std::collections::BTreeMap;

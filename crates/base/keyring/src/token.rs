@@ -20,6 +20,7 @@ use platform::Random;
 use prost::encoding::{decode_varint, encode_varint};
 use ring::hmac;
 
+pub use crate::purpose::{ScopedPurpose, TokenPurpose};
 use crate::{ID_BYTES, Key, KeyId, Keyring, split_id};
 
 /// The start of every token, which includes the version of the format.
@@ -72,8 +73,13 @@ pub enum TokenError {
 
 impl Keyring {
     /// Signs `payload` with the active key. The holder of the token can read the payload.
-    pub fn sign(&self, purpose: &str, payload: &[u8], expires_wall_ms: u64) -> String {
-        let (key_id, key) = self.derive_active(&key_purpose(purpose));
+    pub fn sign<'a>(
+        &self,
+        purpose: impl Into<ScopedPurpose<'a>>,
+        payload: &[u8],
+        expires_wall_ms: u64,
+    ) -> String {
+        let (key_id, key) = self.derive_active(&purpose.into().key_name());
         let mut signed = key_id.to_be_bytes().to_vec();
         // Adding one wraps `NEVER` to zero, which takes a single byte.
         encode_varint(expires_wall_ms.wrapping_add(1), &mut signed);
@@ -86,9 +92,14 @@ impl Keyring {
     /// # Errors
     /// Fails unless the token is genuine, `now_ms` is before its expiry, and its key is neither
     /// retired nor from before a restore.
-    pub fn verify(&self, purpose: &str, text: &str, now_ms: u64) -> Result<Token, TokenError> {
+    pub fn verify<'a>(
+        &self,
+        purpose: impl Into<ScopedPurpose<'a>>,
+        text: &str,
+        now_ms: u64,
+    ) -> Result<Token, TokenError> {
         let first_own = self.0.read().first_own;
-        self.verify_since(self.oldest_accepted().max(first_own), purpose, text, now_ms)
+        self.verify_since(self.oldest_accepted().max(first_own), purpose.into(), text, now_ms)
     }
 
     /// Like [`Self::verify`], but also accepts a token from before a restore.
@@ -98,19 +109,19 @@ impl Keyring {
     ///
     /// # Errors
     /// Fails unless the token is genuine, `now_ms` is before its expiry and its key is not retired.
-    pub fn verify_across_restores(
+    pub fn verify_across_restores<'a>(
         &self,
-        purpose: &str,
+        purpose: impl Into<ScopedPurpose<'a>>,
         text: &str,
         now_ms: u64,
     ) -> Result<Token, TokenError> {
-        self.verify_since(self.oldest_accepted(), purpose, text, now_ms)
+        self.verify_since(self.oldest_accepted(), purpose.into(), text, now_ms)
     }
 
     fn verify_since(
         &self,
         oldest: KeyId,
-        purpose: &str,
+        purpose: ScopedPurpose<'_>,
         text: &str,
         now_ms: u64,
     ) -> Result<Token, TokenError> {
@@ -120,7 +131,7 @@ impl Keyring {
         if key_id < oldest {
             return Err(TokenError::Retired);
         }
-        let Some(key) = self.derive(key_id, &key_purpose(purpose)) else {
+        let Some(key) = self.derive(key_id, &purpose.key_name()) else {
             let is_newer = key_id > self.active();
             return Err(if is_newer { TokenError::UnknownKey } else { TokenError::Invalid });
         };
@@ -135,28 +146,31 @@ impl Keyring {
     }
 
     /// Like [`Self::sign`], but encrypts the payload, so that the holder cannot read it.
-    pub fn sign_private(
+    pub fn sign_private<'a>(
         &self,
-        purpose: &str,
+        purpose: impl Into<ScopedPurpose<'a>>,
         payload: &[u8],
         expires_wall_ms: u64,
         random: &Random,
     ) -> String {
-        self.sign(purpose, &self.seal(purpose, payload, random), expires_wall_ms)
+        let purpose = purpose.into();
+        self.sign(purpose, &self.seal(&purpose.name(), payload, random), expires_wall_ms)
     }
 
     /// Returns the content of a token from [`Self::sign_private`].
     ///
     /// # Errors
     /// See [`Self::verify`].
-    pub fn verify_private(
+    pub fn verify_private<'a>(
         &self,
-        purpose: &str,
+        purpose: impl Into<ScopedPurpose<'a>>,
         text: &str,
         now_ms: u64,
     ) -> Result<Token, TokenError> {
+        let purpose = purpose.into();
         let token = self.verify(purpose, text, now_ms)?;
-        let payload = self.open(purpose, &token.payload).map_err(|_| TokenError::Invalid)?;
+        let payload =
+            self.open(&purpose.name(), &token.payload).map_err(|_| TokenError::Invalid)?;
         Ok(Token { payload, ..token })
     }
 }
@@ -234,11 +248,6 @@ const fn symbols(bytes: usize) -> usize {
     (bytes * 8).div_ceil(5)
 }
 
-/// Keeps the keys of tokens apart from all other derived keys.
-fn key_purpose(purpose: &str) -> String {
-    format!("token/{purpose}")
-}
-
 fn mac(key: &Key, signed: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed).as_ref()[..MAC_BYTES].to_vec()
 }
@@ -258,6 +267,7 @@ fn parse(signed: &[u8]) -> Option<(KeyId, Token)> {
 
 #[cfg(test)]
 mod tests {
+    use super::TokenPurpose::{Bearer, SsoAttempt, SurveyLink};
     use super::*;
 
     fn keyring(seed: u64) -> Keyring {
@@ -267,20 +277,23 @@ mod tests {
     #[test]
     fn token_is_valid_only_for_its_purpose_cluster_and_lifetime() {
         let ours = keyring(1);
-        let text = ours.sign("link", b"T1-7", 100);
+        let text = ours.sign(SurveyLink, b"T1-7", 100);
         let token = Token { payload: b"T1-7".to_vec(), expires_wall_ms: 100 };
-        assert_eq!(ours.verify("link", &text, 99), Ok(token));
-        assert_eq!(ours.verify("link", &text, 100), Err(TokenError::Expired));
-        assert_eq!(ours.verify("session", &text, 0), Err(TokenError::Invalid));
-        assert_eq!(keyring(2).verify("link", &text, 0), Err(TokenError::Invalid));
-        assert_eq!(ours.verify("link", &ours.sign("link", b"", 0), 0), Err(TokenError::Expired));
-        assert_eq!(ours.sign("link", b"T1-7", NEVER).len(), length_without_expiry(4));
+        assert_eq!(ours.verify(SurveyLink, &text, 99), Ok(token));
+        assert_eq!(ours.verify(SurveyLink, &text, 100), Err(TokenError::Expired));
+        assert_eq!(ours.verify(Bearer, &text, 0), Err(TokenError::Invalid));
+        assert_eq!(keyring(2).verify(SurveyLink, &text, 0), Err(TokenError::Invalid));
+        assert_eq!(
+            ours.verify(SurveyLink, &ours.sign(SurveyLink, b"", 0), 0),
+            Err(TokenError::Expired)
+        );
+        assert_eq!(ours.sign(SurveyLink, b"T1-7", NEVER).len(), length_without_expiry(4));
     }
 
     #[test]
     fn token_has_only_one_spelling() {
         let ours = keyring(1);
-        let text = ours.sign("link", b"T1-7", NEVER);
+        let text = ours.sign(SurveyLink, b"T1-7", NEVER);
         let mut others = vec![text.to_uppercase(), format!("{text}a"), format!("{text}=")];
         for at in 0..text.len() {
             others.push(text[..at].to_owned());
@@ -288,7 +301,7 @@ mod tests {
             others.extend(symbols.map(|c| format!("{}{c}{}", &text[..at], &text[at + 1..])));
         }
         for other in others {
-            assert_eq!(ours.verify("link", &other, 0).is_ok(), other == text, "{other}");
+            assert_eq!(ours.verify(SurveyLink, &other, 0).is_ok(), other == text, "{other}");
         }
     }
 
@@ -296,19 +309,19 @@ mod tests {
     fn token_outlives_a_rotation_and_ends_with_the_retirement_of_its_key() {
         let random = Random::from_seed(3);
         let ours = keyring(1);
-        let old = ours.sign("link", b"", NEVER);
-        let old_private = ours.sign_private("state", b"secret", NEVER, &random);
+        let old = ours.sign(SurveyLink, b"", NEVER);
+        let old_private = ours.sign_private(SsoAttempt, b"secret", NEVER, &random);
         ours.rotate(&random);
-        let new = ours.sign("link", b"", NEVER);
-        assert!(ours.verify("link", &old, 0).is_ok());
-        assert_eq!(ours.verify_private("state", &old_private, 0).unwrap().payload, b"secret");
-        assert_eq!(keyring(1).verify("link", &new, 0), Err(TokenError::UnknownKey));
+        let new = ours.sign(SurveyLink, b"", NEVER);
+        assert!(ours.verify(SurveyLink, &old, 0).is_ok());
+        assert_eq!(ours.verify_private(SsoAttempt, &old_private, 0).unwrap().payload, b"secret");
+        assert_eq!(keyring(1).verify(SurveyLink, &new, 0), Err(TokenError::UnknownKey));
 
         ours.retire_before(2);
         let restarted = Keyring::decode(&ours.encode()).unwrap();
-        assert_eq!(restarted.verify("link", &old, 0), Err(TokenError::Retired));
-        assert_eq!(restarted.verify_private("state", &old_private, 0), Err(TokenError::Retired));
-        assert!(restarted.verify("link", &new, 0).is_ok());
+        assert_eq!(restarted.verify(SurveyLink, &old, 0), Err(TokenError::Retired));
+        assert_eq!(restarted.verify_private(SsoAttempt, &old_private, 0), Err(TokenError::Retired));
+        assert!(restarted.verify(SurveyLink, &new, 0).is_ok());
     }
 
     #[test]
@@ -316,13 +329,13 @@ mod tests {
         let restored = keyring(1);
         restored.rotate_for_restore(&Random::from_seed(3));
         let restored = Keyring::decode(&restored.encode()).unwrap();
-        let old = keyring(1).sign("link", b"", NEVER);
-        assert_eq!(restored.verify("link", &old, 0), Err(TokenError::Retired));
-        assert!(restored.verify_across_restores("link", &old, 0).is_ok());
-        assert!(restored.verify("link", &restored.sign("link", b"", NEVER), 0).is_ok());
+        let old = keyring(1).sign(SurveyLink, b"", NEVER);
+        assert_eq!(restored.verify(SurveyLink, &old, 0), Err(TokenError::Retired));
+        assert!(restored.verify_across_restores(SurveyLink, &old, 0).is_ok());
+        assert!(restored.verify(SurveyLink, &restored.sign(SurveyLink, b"", NEVER), 0).is_ok());
 
         restored.retire_before(2);
-        assert_eq!(restored.verify_across_restores("link", &old, 0), Err(TokenError::Retired));
+        assert_eq!(restored.verify_across_restores(SurveyLink, &old, 0), Err(TokenError::Retired));
     }
 
     fn found_in(text: &str) -> String {
@@ -331,7 +344,7 @@ mod tests {
 
     #[test]
     fn token_is_found_in_any_surroundings_and_ordinary_words_are_not() {
-        let text = keyring(1).sign("link", b"T1-7", NEVER);
+        let text = keyring(1).sign(SurveyLink, b"T1-7", NEVER);
         for token in [&text[..], &text[..33], &text.to_uppercase()] {
             assert_eq!(found_in(&format!("ant1 %23{token}\nthanks. 为什么?")), token);
         }
@@ -340,7 +353,7 @@ mod tests {
 
     #[test]
     fn mac_is_found_wherever_a_mail_program_breaks_the_token() {
-        let text = keyring(1).sign("link", b"T1-7", NEVER);
+        let text = keyring(1).sign(SurveyLink, b"T1-7", NEVER);
         for gap in ["=\r\n", "\r\n> > ", "<wbr>", "<br>\n&gt; ", "\u{200b}"] {
             for at in 1..text.len() {
                 let broken = format!("{}{gap}{}", &text[..at], &text[at..]);

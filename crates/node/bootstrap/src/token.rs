@@ -11,7 +11,8 @@
 use std::io;
 use std::path::Path;
 
-use keyring::{Keyring, token};
+use keyring::Keyring;
+use keyring::token::{self, TokenPurpose};
 use platform::{Env, Random};
 use tls::Fingerprint;
 
@@ -19,7 +20,7 @@ use crate::certificates::load_authority;
 
 /// The start of every join token, which secret scanners can search for.
 const PREFIX: &str = "antjoin1_";
-const PURPOSE: &str = "join";
+const PURPOSE: TokenPurpose = TokenPurpose::Join;
 /// Maximum length of a token in bytes.
 const TOKEN_BYTES_MAX: usize = 512;
 

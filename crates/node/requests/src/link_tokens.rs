@@ -21,7 +21,8 @@ mod tests {
 
     #[test]
     fn tokens_are_hidden_with_or_without_their_link() {
-        let token = Keyring::from_key([7; 32]).sign("any link", b"T1-7", 1_790_000_000_000);
+        let purpose = keyring::token::TokenPurpose::SurveyLink;
+        let token = Keyring::from_key([7; 32]).sign(purpose, b"T1-7", 1_790_000_000_000);
         for before in ["", "打不开", "See https://example.com/resume#", "It fails."] {
             let text = |token: &str| format!("{before}{token}. 为什么?");
             assert_eq!(hide(&text(&token)), text(&"x".repeat(token.len())));

@@ -7,12 +7,12 @@
 //! Invariant: a credential is identified by what its token says, and never by the token's text, which
 //! changes with the cluster key.
 
-use keyring::token;
+use keyring::token::{self, TokenPurpose};
 use proto_api::v1::Refusal;
 
 use crate::{CONTROL_GROUP, DAY_MS, ServiceContext, Transaction, short_hash};
 
-const PURPOSE: &str = "credential reference";
+const PURPOSE: TokenPurpose = TokenPurpose::CredentialReference;
 /// A reference is a token with this prefix instead of the usual one, so that it is not masked. Its
 /// payload is the group and the ID.
 const PREFIX: &str = "ref";

@@ -2,13 +2,18 @@
 //!
 //! [`keyring::token`] defines the format and the rule for key rotation.
 
-use keyring::token::{Token, TokenError};
+use keyring::token::{ScopedPurpose, Token, TokenError};
 
 use crate::ServiceContext;
 
 impl ServiceContext {
     /// Returns a token that is valid only for `purpose`. Its holder can read the payload.
-    pub fn sign_token(&self, purpose: &str, payload: &[u8], expires_wall_ms: u64) -> String {
+    pub fn sign_token<'a>(
+        &self,
+        purpose: impl Into<ScopedPurpose<'a>>,
+        payload: &[u8],
+        expires_wall_ms: u64,
+    ) -> String {
         self.keyring.sign(purpose, payload, expires_wall_ms)
     }
 
@@ -16,7 +21,11 @@ impl ServiceContext {
     ///
     /// # Errors
     /// Fails if the token is forged, has expired or is from before a restore, or if its key was retired.
-    pub fn verify_token(&self, purpose: &str, token: &str) -> Result<Token, TokenError> {
+    pub fn verify_token<'a>(
+        &self,
+        purpose: impl Into<ScopedPurpose<'a>>,
+        token: &str,
+    ) -> Result<Token, TokenError> {
         self.keyring.verify(purpose, token, self.now_ms())
     }
 
@@ -24,18 +33,18 @@ impl ServiceContext {
     ///
     /// # Errors
     /// See [`keyring::Keyring::verify_across_restores`].
-    pub fn verify_token_across_restores(
+    pub fn verify_token_across_restores<'a>(
         &self,
-        purpose: &str,
+        purpose: impl Into<ScopedPurpose<'a>>,
         token: &str,
     ) -> Result<Token, TokenError> {
         self.keyring.verify_across_restores(purpose, token, self.now_ms())
     }
 
     /// Like [`Self::sign_token`], but the holder cannot read the payload.
-    pub fn sign_private_token(
+    pub fn sign_private_token<'a>(
         &self,
-        purpose: &str,
+        purpose: impl Into<ScopedPurpose<'a>>,
         payload: &[u8],
         expires_wall_ms: u64,
     ) -> String {
@@ -46,7 +55,11 @@ impl ServiceContext {
     ///
     /// # Errors
     /// See [`Self::verify_token`].
-    pub fn verify_private_token(&self, purpose: &str, token: &str) -> Result<Token, TokenError> {
+    pub fn verify_private_token<'a>(
+        &self,
+        purpose: impl Into<ScopedPurpose<'a>>,
+        token: &str,
+    ) -> Result<Token, TokenError> {
         self.keyring.verify_private(purpose, token, self.now_ms())
     }
 }

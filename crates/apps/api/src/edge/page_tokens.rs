@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use keyring::{Keyring, token};
+use keyring::Keyring;
+use keyring::token::{self, TokenPurpose};
 use platform::Random;
 use ports::CallResult;
 use prost::encoding::string;
@@ -75,7 +76,8 @@ impl PageTokens {
 
     fn decrypt(&self, scope: &str, given: &[u8]) -> Option<String> {
         // The token never expires, so the time does not matter.
-        let opened = self.keyring.verify_private(scope, str::from_utf8(given).ok()?, 0);
+        let purpose = TokenPurpose::Page.within(scope);
+        let opened = self.keyring.verify_private(purpose, str::from_utf8(given).ok()?, 0);
         String::from_utf8(opened.ok()?.payload).ok()
     }
 }
@@ -90,7 +92,8 @@ impl PagedCall<'_> {
             return Ok(response);
         }
         let PageTokens { keyring, random, .. } = self.tokens;
-        let sealed = keyring.sign_private(&self.scope, position, token::NEVER, random);
+        let purpose = TokenPurpose::Page.within(&self.scope);
+        let sealed = keyring.sign_private(purpose, position, token::NEVER, random);
         let mut encoded = join(&page);
         string::encode(number, &sealed, &mut encoded);
         Ok(encoded.into())

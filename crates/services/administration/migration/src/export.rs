@@ -11,6 +11,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
 use ring::digest;
 use service_kit::portable::{Item, Staff};
+use service_kit::token::TokenPurpose;
 use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, invalid_page_token, not_allowed, principal};
 
 use crate::apply::named_staff;
@@ -18,7 +19,7 @@ use crate::format::{self, LAST_LINE};
 use crate::stored::ExportPosition;
 use crate::{Service, Shared, v1};
 
-const PURPOSE: &str = "export position";
+const PURPOSE: TokenPurpose = TokenPurpose::ExportPosition;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(RESPONSE_BYTES_MAX < requests::limits::SEND_BYTES_MAX);
 

@@ -14,6 +14,7 @@ use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal};
+use service_kit::token::TokenPurpose;
 use service_kit::{
     CONTROL_GROUP, HOUR_MS, ProviderSignIn, SealedValue, Transaction, authorize_private_host,
     not_allowed, principal, require,
@@ -24,8 +25,8 @@ use crate::service::Service;
 use crate::stored::{MailSignIn, SignInAttempt};
 use crate::v1::{self, MailApp, MailProvider};
 
-const ATTEMPT: &str = "mail-attempt";
-const SIGN_IN: &str = "mail-sign-in";
+const ATTEMPT: TokenPurpose = TokenPurpose::MailAttempt;
+const SIGN_IN: TokenPurpose = TokenPurpose::MailSignIn;
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListMailAppsRequest => list_apps(service).await,
@@ -38,10 +39,10 @@ fn expired() -> Refusal {
     not_allowed("the sign-in has expired; sign in to the mailbox again").with("cause", "signIn")
 }
 
-/// Returns the name under which a value is encrypted for one caller.
-fn name_for(call: &ForwardCall, purpose: &str) -> Result<String, Refusal> {
+/// Returns the scope that limits a token to one caller.
+fn scope_of(call: &ForwardCall) -> Result<String, Refusal> {
     let caller = principal(call)?;
-    Ok(format!("{purpose}/{}/{}", caller.role, caller.name))
+    Ok(format!("{}/{}", caller.role, caller.name))
 }
 
 fn app_name(provider: MailProvider) -> String {
@@ -49,13 +50,27 @@ fn app_name(provider: MailProvider) -> String {
 }
 
 impl Service {
-    fn wrap(&self, call: &ForwardCall, purpose: &str, value: &[u8]) -> Result<String, Refusal> {
+    fn wrap(
+        &self,
+        call: &ForwardCall,
+        purpose: TokenPurpose,
+        value: &[u8],
+    ) -> Result<String, Refusal> {
         let expires_wall_ms = self.context.now_ms() + HOUR_MS;
-        Ok(self.context.sign_private_token(&name_for(call, purpose)?, value, expires_wall_ms))
+        Ok(self.context.sign_private_token(
+            purpose.within(&scope_of(call)?),
+            value,
+            expires_wall_ms,
+        ))
     }
 
-    fn open(&self, call: &ForwardCall, purpose: &str, text: &str) -> Result<Vec<u8>, Refusal> {
-        let token = self.context.verify_private_token(&name_for(call, purpose)?, text);
+    fn open(
+        &self,
+        call: &ForwardCall,
+        purpose: TokenPurpose,
+        text: &str,
+    ) -> Result<Vec<u8>, Refusal> {
+        let token = self.context.verify_private_token(purpose.within(&scope_of(call)?), text);
         token.map(|token| token.payload).map_err(|_| expired())
     }
 

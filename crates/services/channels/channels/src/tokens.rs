@@ -7,7 +7,7 @@ use channel_adapter::InboundMessage;
 use channel_mail::STAFF_TOKEN;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
-use service_kit::token::{NEVER, TokenError, unverified_payload};
+use service_kit::token::{NEVER, TokenError, TokenPurpose, unverified_payload};
 use service_kit::{Credential, HOUR_MS, ServiceContext, locate_conversation};
 
 use crate::model::hash;
@@ -15,13 +15,13 @@ use crate::stored::IncomingMail;
 
 /// Joins a reply token and the reference of the credential that the same mail carries.
 pub(crate) const REFERENCE_SEPARATOR: &str = "--";
-const REPLY: &str = "channel reply token";
-const REFERENCE: &str = "channel ticket reference";
-const RESUME: &str = "channel resume link";
+const REPLY: TokenPurpose = TokenPurpose::Reply;
+const REFERENCE: TokenPurpose = TokenPurpose::TicketReference;
+const RESUME: TokenPurpose = TokenPurpose::ResumeLink;
 pub(crate) const RESUME_TTL_MS: u64 = HOUR_MS;
 
 /// Returns the ticket that a valid token names.
-fn ticket_of(context: &ServiceContext, purpose: &str, token: &str) -> Option<String> {
+fn ticket_of(context: &ServiceContext, purpose: TokenPurpose, token: &str) -> Option<String> {
     String::from_utf8(context.verify_token_across_restores(purpose, token).ok()?.payload).ok()
 }
 
@@ -86,7 +86,7 @@ impl Resume {
     /// Identifies the link for its revocation. Fails if the conversation's ID is malformed.
     pub(crate) fn credential(&self) -> Result<Credential, Refusal> {
         let (cell, id) = locate_conversation(&self.conversation_id)?;
-        Ok(Credential::new(cell, &[RESUME, &id, &self.nonce]))
+        Ok(Credential::new(cell, &[RESUME.label(), &id, &self.nonce]))
     }
 
     pub(crate) fn sign(&self, context: &ServiceContext) -> String {
@@ -118,5 +118,5 @@ pub(crate) fn invalid_link() -> Refusal {
 
 /// Returns the ID of the `DedupMarker` record whose time ends a ticket's earlier resume links.
 pub(crate) fn revocation_id(ticket_id: &str) -> String {
-    hash(&[RESUME, ticket_id])
+    hash(&[RESUME.label(), ticket_id])
 }

@@ -3,12 +3,12 @@
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{permission_denied, refusal};
-use service_kit::token::TokenError;
+use service_kit::token::{TokenError, TokenPurpose};
 
 use crate::Attachments;
 use crate::stored::Grant;
 
-const PURPOSE: &str = "attachment path";
+const PURPOSE: TokenPurpose = TokenPurpose::AttachmentPath;
 
 impl Attachments {
     /// Returns the path that permits `grant` at every node.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: only an admin can get the path, and its body is counted and dropped as it arrives.
 
+use service_kit::token::TokenPurpose;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -18,7 +19,7 @@ use crate::handlers::PATH_MS;
 use crate::routes::{Failure, respond, too_slow};
 use crate::{Attachments, SIZE_BYTES_MAX, v1};
 
-const PURPOSE: &str = "upload check";
+const PURPOSE: TokenPurpose = TokenPurpose::UploadCheck;
 
 /// Signs a path, which has no payload.
 pub(crate) fn create(service: &Attachments) -> Result<v1::CreateUploadCheckResponse, Refusal> {

@@ -7,12 +7,13 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use service_kit::Credential;
 use service_kit::token::TokenError;
+use service_kit::token::TokenPurpose;
 
 use crate::Surveys;
 use crate::model::OPEN_MS;
 use crate::stored::Survey;
 
-const PURPOSE: &str = "survey link";
+const PURPOSE: TokenPurpose = TokenPurpose::SurveyLink;
 /// The length of the hash. The signature makes it unforgeable, so it only has to be distinctive.
 const CUSTOMER_BYTES: usize = 6;
 
@@ -23,7 +24,7 @@ const _: () = assert!(OPEN_MS <= Credential::LIFETIME_MS_MAX);
 
 /// Identifies the links of a survey in `cell`. All invitations of a ticket share it.
 pub(crate) fn credential(cell: u32, survey_id: &str) -> Credential {
-    Credential::new(cell, &[PURPOSE, survey_id])
+    Credential::new(cell, &[PURPOSE.label(), survey_id])
 }
 
 pub(crate) fn invalid() -> Refusal {
@@ -36,7 +37,7 @@ pub(crate) fn closed() -> Refusal {
 
 pub(crate) fn customer_hash(service: &Surveys, survey: &Survey) -> CustomerHash {
     let text = format!("{}\0{}", survey.id, survey.address().index_key());
-    let hash = service.context.keyring.lasting_hash(PURPOSE, text.as_bytes());
+    let hash = service.context.keyring.lasting_hash(PURPOSE.label(), text.as_bytes());
     hash.first_chunk().copied().unwrap_or_default()
 }
 

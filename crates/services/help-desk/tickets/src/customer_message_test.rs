@@ -94,7 +94,8 @@ async fn form_with_a_strangers_number_neither_takes_their_messages_nor_gets_them
 #[tokio::test(start_paused = true)]
 async fn token_of_a_pasted_password_link_is_hidden_from_staff() {
     let fixture = Fixture::start();
-    let token = fixture.service.context.sign_token("password link", b"ann", u64::MAX);
+    let purpose = service_kit::token::TokenPurpose::PasswordLink;
+    let token = fixture.service.context.sign_token(purpose, b"ann", u64::MAX);
     let text = format!("This fails: https://help.example/#{token}");
     let read = submit(&fixture, "root", form(&text)).await;
     assert!(

@@ -20,6 +20,7 @@ use requests::errors::{
 };
 use requests::limits::FILE_TRANSFER_WAIT;
 use serde_json::json;
+use service_kit::token::TokenPurpose;
 use service_kit::{
     Address, Entity as _, FileKeepers, MINUTE_MS, Transaction, not_allowed, principal, require,
     sees_everything,
@@ -32,7 +33,7 @@ use crate::v1::{self, Ticket, TicketAttachment};
 use crate::{Service, Shared, bulk};
 
 const PREFIX: &str = "/ticket-files/";
-const PURPOSE: &str = "ticket upload";
+const PURPOSE: TokenPurpose = TokenPurpose::TicketUpload;
 pub(crate) const PATH_MS: u64 = 10 * MINUTE_MS;
 /// The number of uploads that a node holds in memory.
 const UPLOADS_MAX: usize = 8;

@@ -16,6 +16,7 @@ use service_kit::daily_limits::{
 };
 use service_kit::mail_fields::{is_address, is_own};
 use service_kit::token::TokenError;
+use service_kit::token::TokenPurpose;
 use service_kit::{
     Address, Credential, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Reference,
     Stored, Transaction, contended, locales, not_allowed, principal, require,
@@ -29,7 +30,7 @@ use crate::stored::{ConfirmationGrant, Job, JobKind, ReplyAddress};
 use crate::v1::{self, CustomerEmail, Ticket};
 use crate::{Service, Shared};
 
-const PURPOSE: &str = "email confirmation";
+const PURPOSE: TokenPurpose = TokenPurpose::EmailConfirmation;
 const _: () = assert!(LINK_MS <= Credential::LIFETIME_MS_MAX);
 /// How long a new ticket waits for its customer's address. An unread reply looks it up again.
 const LOOKUP_WAIT: Duration = Duration::from_millis(500);
@@ -42,7 +43,10 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 });
 
 fn credential_of(grant: &ConfirmationGrant) -> Credential {
-    Credential::new(grant.cell, &[PURPOSE, &grant.address_hash, &grant.expires_wall_ms.to_string()])
+    Credential::new(
+        grant.cell,
+        &[PURPOSE.label(), &grant.address_hash, &grant.expires_wall_ms.to_string()],
+    )
 }
 
 impl Service {

@@ -12,6 +12,7 @@ use records::Record;
 use requests::errors::{RefusalExt as _, field_invalid, message_too_large, not_found, refusal};
 use requests::limits;
 use ring::digest;
+use service_kit::token::{ScopedPurpose, TokenPurpose};
 use service_kit::{
     AssetKind, CONTROL_GROUP, DAY_MS, Entity as _, HOUR_MS, ServiceContext, Stored, Timer,
     Transaction, hex,
@@ -30,8 +31,8 @@ const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;
 /// A signed path works until the end of the next period, so a browser can cache its image.
 const SIGNATURE_PERIOD_MS: u64 = HOUR_MS;
 
-fn signature_purpose(image_id: &str) -> String {
-    format!("article image {image_id}")
+fn signature_purpose(image_id: &str) -> ScopedPurpose<'_> {
+    TokenPurpose::ArticleImage.within(image_id)
 }
 
 service_kit::entity!(|image| Image {
@@ -121,7 +122,7 @@ impl Service {
             if let Some(id) = image_id(&node.url).filter(|_| node.kind() == MarkupKind::Image) {
                 let period = self.context.now_ms() / SIGNATURE_PERIOD_MS;
                 let expires_wall_ms = (period + 2) * SIGNATURE_PERIOD_MS;
-                let token = self.context.sign_token(&signature_purpose(id), &[], expires_wall_ms);
+                let token = self.context.sign_token(signature_purpose(id), &[], expires_wall_ms);
                 node.url = format!("{}?signature={token}", node.url);
             }
             self.sign_images(&mut node.children);
@@ -130,7 +131,7 @@ impl Service {
 
     /// Checks that a published public article shows an image, or that the signature is valid.
     pub(crate) fn check_image_access(&self, id: &str, signature: &str) -> Result<(), Refusal> {
-        if self.context.verify_token(&signature_purpose(id), signature).is_ok() {
+        if self.context.verify_token(signature_purpose(id), signature).is_ok() {
             return Ok(());
         }
         let records = self.context.store.local_control();
