@@ -40,6 +40,12 @@ pub trait Authenticator: Send + Sync + 'static {
     /// Subscribes to changes that may invalidate a credential or change its rights. Open streams
     /// then authenticate again.
     fn changes(&self) -> watch::Receiver<u64>;
+
+    /// Subscribes to the logout of one caller, if [`Self::changes`] does not report it. Customers log
+    /// out too often for every stream to authenticate again each time.
+    fn logouts(&self, _caller: &Principal) -> Option<watch::Receiver<u64>> {
+        None
+    }
 }
 
 /// An action to record in the audit log. It must contain no message text and no secret.

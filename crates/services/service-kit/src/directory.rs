@@ -58,6 +58,13 @@ pub trait StaffDirectory: Send + Sync {
         Ok(false)
     }
 
+    /// Returns true if this is the name of a user who is not an enabled admin. What they have set up as
+    /// one must not work, even if their [`PasswordHistory`](crate::PasswordHistory) has no trace of the
+    /// loss, as in format 10.
+    fn is_former_admin(&self, name: &str) -> Result<bool, Refusal> {
+        Ok(self.is_disabled(name)? || self.get(name)?.is_some_and(|user| user.role != Role::Admin))
+    }
+
     /// Returns an enabled user who works as this agent.
     fn find_by_agent(&self, agent: &str) -> Result<Option<StaffUser>, Refusal> {
         Ok(self.list()?.into_iter().find(|user| user.agent == agent))

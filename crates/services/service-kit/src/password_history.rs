@@ -1,26 +1,27 @@
-//! When each staff user's password was last replaced, so that what an earlier one has set up ends.
+//! When each staff user last lost access, so that what they had set up until then ends.
 //!
 //! A record that keeps giving a user access without a session, such as a push device or a calendar
 //! feed, stores the `credential_generation` of the caller who created it. Its service asks the user's
-//! [`PasswordHistory`] before each use.
+//! [`PasswordHistory`] before each use. `auth` advances the history with each new password, removal and
+//! demotion, and `docs/security.md` has the resulting table.
 //!
 //! Invariant: the generation is that of the call's authentication, so a write that overtakes a reset
-//! or follows it ends too. A new password needs no cleanup in other services.
+//! or follows it ends too. A loss of access needs no cleanup in other services.
 
 use proto_api::v1::Refusal;
 
 use crate::{ServiceContext, Snapshot};
 
-/// The generations at which a user's password was last set. It is in the control group.
+/// The generations at which a user last lost access. It is in the control group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PasswordHistory {
     /// The user name.
     #[prost(string, tag = "1")]
     pub user: String,
-    /// The first generation of the current password.
+    /// The first generation after the latest new password, removal or reset of the second factor.
     #[prost(uint64, tag = "2")]
     pub changed_generation: u64,
-    /// The first generation of the latest password that was set without the previous one.
+    /// The first generation after the latest reset of the password, removal or demotion.
     #[prost(uint64, tag = "3")]
     pub reset_generation: u64,
 }
@@ -32,15 +33,14 @@ crate::entity!(|history| PasswordHistory {
 });
 
 impl PasswordHistory {
-    /// Returns true if the user has a newer password than at `generation`. This ends what serves only
-    /// the user.
-    pub fn has_changed_since(&self, generation: u64) -> bool {
+    /// Returns true if something that serves only the user, and was set up at `generation`, has ended.
+    pub fn ends_personal(&self, generation: u64) -> bool {
         generation < self.changed_generation
     }
 
-    /// Returns true if a link or an admin has set the password since `generation`. This also stops
-    /// what others depend on, which a routine change must not interrupt.
-    pub fn was_reset_since(&self, generation: u64) -> bool {
+    /// Returns true if something that others depend on, and was set up at `generation`, has ended. A
+    /// routine change of the password does not interrupt it.
+    pub fn ends_shared(&self, generation: u64) -> bool {
         generation < self.reset_generation
     }
 }

@@ -8,7 +8,7 @@
 //! only tells a node that does not know the secret whether its replica is behind.
 //!
 //! A reset of its owner's password suspends a key, because a thief of the old password may have created
-//! it. So does the removal of its owner as an admin. It is not revoked, so that an admin can resume an
+//! it. So does the removal or demotion of its owner. It is not revoked, so that an admin can resume an
 //! honest program without giving it a new key.
 
 use std::collections::BTreeSet;
@@ -109,8 +109,8 @@ pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal>
     }
     if is_suspended(auth, &key)? {
         return Err(unauthenticated(format!(
-            "the API key is suspended, because its owner's password was reset or its owner is no \
-             longer an admin; an admin can resume it: antiphon api-key resume {}",
+            "the API key is suspended, because its owner was removed or demoted, or their password \
+             was reset; an admin can resume it: antiphon api-key resume {}",
             key.name
         )));
     }

@@ -13,7 +13,7 @@ use service_kit::{CONTROL_GROUP, Entity as _};
 use tokio::sync::watch;
 
 use crate::policy::POLICY_ID;
-use crate::stored::{ApiKey, SignInPolicy, User};
+use crate::stored::{ApiKey, EndedVisitorSession, SignInPolicy, User};
 use crate::tokens::{self, Session, Subject};
 use crate::{Auth, DEV_TOKEN, api_keys};
 
@@ -45,8 +45,7 @@ impl Authenticator for Auth {
         match claims.subject {
             Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
             Subject::Visitor(visitor) => {
-                self.admit_visitor(&visitor, address)?;
-                Ok(visitor.into_principal(claims.expires_wall_ms))
+                self.admit_visitor(visitor, claims.expires_wall_ms, address)
             }
             Subject::Staff(session) => self.staff(session, claims.expires_wall_ms),
         }
@@ -54,6 +53,10 @@ impl Authenticator for Auth {
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    fn logouts(&self, caller: &Principal) -> Option<watch::Receiver<u64>> {
+        (caller.role() == Role::Customer).then(|| self.logouts.subscribe(&caller.credential_id))
     }
 }
 
@@ -66,7 +69,9 @@ impl Auth {
         }
         let user = snapshot.get::<User>(&session.user)?;
         let user = user.ok_or_else(tokens::invalid)?.value;
-        let is_current = user.generation == session.generation || user.kept_session == session.id;
+        let oldest = user.oldest_session_generation.unwrap_or(user.generation);
+        let is_current = (oldest..=user.generation).contains(&session.generation)
+            || user.kept_session == session.id;
         let is_ended = user.ended_sessions.iter().any(|ended| ended.id == session.id);
         let is_allowed = !user.disabled && (!user.sample || self.deps.dev_credentials);
         let policy = self.context.store.local_settings::<SignInPolicy>(POLICY_ID)?;
@@ -90,7 +95,8 @@ fn system_admin(name: &str, expires_wall_ms: u64) -> Principal {
 }
 
 /// Returns a task that notifies subscribers whenever a user, an API key, the sign-in policy, a block,
-/// a disabled widget or the oldest accepted key changes after this call, until the node stops.
+/// a disabled widget or the oldest accepted key changes after this call, until the node stops. A
+/// visitor's logout notifies only its own subscribers.
 pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
     let replica = auth.context.store.replica(CONTROL_GROUP);
     let mut revisions = replica.map_or_else(|| watch::channel(0).1, |replica| replica.revisions());
@@ -106,14 +112,22 @@ pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
             }
             let records = auth.context.store.local_control().0;
             let key = auth.context.keyring.oldest_accepted();
+            let changes_of = |kind: &str| {
+                records.query(&Query::Changes { kind: kind.to_owned(), after: seen_revision })
+            };
+
+            let logouts = changes_of(EndedVisitorSession::KIND);
+            for ended in &logouts.changed {
+                auth.logouts.announce(ended.id());
+            }
+
             let has_changed = |kind: &str| {
-                let result =
-                    records.query(&Query::Changes { kind: kind.to_owned(), after: seen_revision });
+                let result = changes_of(kind);
                 result.truncated || !result.changed.is_empty()
             };
             let kinds =
                 [User::KIND, ApiKey::KIND, SignInPolicy::KIND, BLOCK_KIND, DISABLED_WIDGET_KIND];
-            if key != seen_key || kinds.into_iter().any(has_changed) {
+            if key != seen_key || logouts.truncated || kinds.into_iter().any(has_changed) {
                 auth.changes.send_modify(|count| *count += 1);
             }
             (seen_revision, seen_key) = (records.revision(), key);

@@ -58,7 +58,11 @@ fn declare_routing(handlers: &mut Handlers<Routing>) {
 impl Node {
     /// Starts a cluster. Nodes with the same seed share the cluster key and ID, but no records.
     pub(crate) async fn start(seed: u64, dev_credentials: bool) -> Self {
-        let mut node = TestNode::new(platform::memory::env(seed), Config::default());
+        Self::with_config(seed, dev_credentials, Config::default()).await
+    }
+
+    pub(crate) async fn with_config(seed: u64, dev_credentials: bool, config: Config) -> Self {
+        let mut node = TestNode::new(platform::memory::env(seed), config);
         let audit = Arc::new(MemoryAuditLog::default());
         let routing = Routing::default();
         let is_leaving = Arc::new(AtomicBool::new(false));
@@ -67,6 +71,7 @@ impl Node {
         let deps = AuthDeps {
             audit: audit.clone(),
             is_staying: Arc::new(move || !flag.load(Ordering::Relaxed)),
+            has_format_11: Arc::new(|| true),
             dev_credentials,
         };
         let authenticator = crate::register(&node.context, &mut node.registry, deps).await.unwrap();
@@ -79,6 +84,7 @@ impl Node {
         let deps = AuthDeps {
             audit: self.audit.clone(),
             is_staying: Arc::new(|| true),
+            has_format_11: Arc::new(|| true),
             dev_credentials: false,
         };
         self.node.registry = Registry::default();
@@ -93,12 +99,14 @@ impl Node {
             deps: AuthDeps {
                 audit: self.audit.clone(),
                 is_staying: Arc::new(|| true),
+                has_format_11: Arc::new(|| true),
                 dev_credentials: false,
             },
             hasher: password::Hasher::new(&self.context.env),
             throttle: throttle::SignInThrottle::new(0),
             provider: None,
             changes: tokio::sync::watch::Sender::new(0),
+            logouts: crate::logout::Logouts::new(),
         }
     }
 

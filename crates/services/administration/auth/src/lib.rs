@@ -4,7 +4,8 @@
 //! each request's credential against that replica, so it needs no quorum. The credentials are the
 //! signed tokens in `tokens` and the keys in `api_keys`. Staff obtain a token through `sign_in` or
 //! `sso`, and customers through `visitors`. `people` adds a person as a user and, through `agents`, as
-//! an agent. They choose their password with one of the `password_links`.
+//! an agent. They choose their password with one of the `password_links`. `lost_access` ends what a
+//! staff user has set up, and `logout` ends a visitor's tokens.
 //!
 //! Invariant: passwords and API keys are stored only as hashes, and other secrets only encrypted.
 
@@ -20,6 +21,10 @@ mod first_admin;
 mod fixture_test;
 pub mod id_token;
 pub mod jwt;
+mod logout;
+#[cfg(test)]
+mod logout_test;
+mod lost_access;
 mod mail;
 mod oidc;
 mod password;
@@ -83,6 +88,8 @@ pub struct AuthDeps {
     pub dev_credentials: bool,
     /// Returns true if this node is a member of the cluster and is not being removed.
     pub is_staying: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Returns true once the cluster has finalized data format 11.
+    pub has_format_11: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// The service's state on one node.
@@ -94,6 +101,7 @@ struct Auth {
     /// The OpenID Connect provider, if one is configured.
     provider: Option<oidc::Provider>,
     changes: watch::Sender<u64>,
+    logouts: logout::Logouts,
 }
 
 /// Adds the service to a node, and returns the verifier for its tokens.
@@ -115,6 +123,7 @@ pub async fn register(
         throttle: throttle::SignInThrottle::new(context.env.random.next_u64()),
         provider: oidc::Provider::new(&context.env, oidc).await?,
         changes: watch::Sender::new(0),
+        logouts: logout::Logouts::new(),
     });
     let issuer: Arc<dyn service_kit::VisitorTokens> = auth.clone();
     context.links.visitor_tokens.set(&issuer);
@@ -124,6 +133,7 @@ pub async fn register(
         account::declare,
         api_keys::declare,
         first_admin::declare,
+        logout::declare,
         password_links::declare,
         people::declare,
         policy::declare,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use service_kit::token::{ScopedPurpose, TokenPurpose};
 use service_kit::{
     Address, CONTROL_GROUP, Credential, DAY_MS, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
     Stored, Transaction, locales, not_allowed, truncate,
@@ -52,8 +53,8 @@ service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::UsePasswordLinkRequest => use_link(auth, request, call).await,
 });
 
-fn purpose(auth: &Auth) -> String {
-    format!("password links of {}", auth.context.cluster_id)
+fn purpose(auth: &Auth) -> ScopedPurpose<'_> {
+    TokenPurpose::PasswordLink.within(&auth.context.cluster_id)
 }
 
 /// Returns what a link's token says: the user's name, and a hash of all that ends the link.
@@ -88,7 +89,7 @@ fn has_doubtful_address(auth: &Auth, user: &User) -> Result<bool, Refusal> {
         return is_withdrawn(auth, user);
     }
     let history = auth.context.password_history(&user.name)?;
-    Ok(user.own_email_generation.is_some_and(|generation| history.was_reset_since(generation)))
+    Ok(user.own_email_generation.is_some_and(|generation| history.ends_shared(generation)))
 }
 
 fn may_have_link(user: &User) -> bool {
@@ -99,7 +100,7 @@ fn may_have_link(user: &User) -> bool {
 async fn user_of(auth: &Auth, token: &str) -> Result<Stored<User>, Refusal> {
     let invalid = || not_allowed("this link has expired or was already used; ask for a new one");
     let (token, reference) = token.split_once('.').ok_or_else(invalid)?;
-    let token = auth.context.verify_token(&purpose(auth), token).map_err(|_| invalid())?;
+    let token = auth.context.verify_token(purpose(auth), token).map_err(|_| invalid())?;
     let expires_wall_ms = token.expires_wall_ms;
     let signed = String::from_utf8(token.payload).map_err(|_| invalid())?;
     let (name, _) = signed.split_once('/').ok_or_else(invalid)?;
@@ -129,7 +130,7 @@ pub(crate) async fn issue(
     request: Option<mail::Requested<'_>>,
 ) -> v1::PasswordLink {
     let expires_wall_ms = user.link_expires_wall_ms;
-    let token = auth.context.sign_token(&purpose(auth), payload(user).as_bytes(), expires_wall_ms);
+    let token = auth.context.sign_token(purpose(auth), payload(user).as_bytes(), expires_wall_ms);
     // With its reference, a link is recognized even in a mail that has nothing else of ours.
     let reference = auth.context.credential_reference(&credential(user, expires_wall_ms));
     let url = format!("{}/welcome#{token}.{reference}", auth.context.public_url());

@@ -17,7 +17,7 @@ use crate::agents::{self, AgentEdit, Presence};
 use crate::mail::Requested;
 use crate::password_links::{self, INVITATION_MS};
 use crate::stored::User;
-use crate::{Auth, users, v1};
+use crate::{Auth, lost_access, users, v1};
 
 /// The longest part of a generated user name before its number, in bytes.
 const STEM_BYTES_MAX: usize = 64;
@@ -214,6 +214,9 @@ async fn decide_invitations(
             user.email.clone_from(&email);
             prepare_invitee(auth, &mut user, invitee, request).await?;
             user.start_link(admin, &request.request_id, auth.context.now_ms() + INVITATION_MS);
+            if let Some(read) = &read {
+                lost_access::record(auth, &read.value, &mut user, &mut transaction).await?;
+            }
             transaction.create_or_update(read.as_ref(), &user);
             if !user.agent.is_empty() {
                 edits.push(AgentEdit {

@@ -375,7 +375,7 @@ async fn change_of_password_keeps_keys_and_a_reset_by_an_admin_announces_them() 
         ..Default::default()
     };
     node.call_as(Some(&session), change).await.unwrap();
-    assert!(node.context.password_history("ann").unwrap().has_changed_since(generation));
+    assert!(node.context.password_history("ann").unwrap().ends_personal(generation));
     assert_eq!(node.refusal(&key), None);
 
     let email = "ann@example.com".to_owned();
@@ -452,9 +452,19 @@ async fn removed_admin_keeps_neither_a_key_nor_a_link_for_a_colleague() {
     assert_eq!(reason(choose(&node, &token_in(&link.url), NEW_PASSWORD).await), Some(NotAllowed));
 
     node.call(v1::EnableUserRequest { name: "ann".into(), ..Default::default() }).await.unwrap();
+    assert_eq!(node.refusal(&key), Some(Unauthenticated));
+
+    let session = node.sign_in("ann", PASSWORD, "").await.unwrap();
+    let resume = v1::ResumeApiKeyRequest { name: "crm".into(), ..Default::default() };
+    node.call_as(Some(&session), resume).await.unwrap();
     assert_eq!(node.refusal(&key), None);
     let role = Role::Supervisor.into();
     let demote = v1::UpdateUserRequest { name: "ann".into(), role, ..Default::default() };
     assert_eq!(node.call(demote).await.unwrap().user.unwrap().api_keys, ["crm"]);
     assert_eq!(node.refusal(&key), Some(Unauthenticated));
+
+    // The session that the demotion has kept still ends with the next reset.
+    assert_eq!(node.authenticator.authenticate(&session).unwrap().role(), Role::Supervisor);
+    choose(&node, &admin_link(&node, "ann").await, NEW_PASSWORD).await.unwrap();
+    assert_eq!(node.refusal(&session), Some(Unauthenticated));
 }

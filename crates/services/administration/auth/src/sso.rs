@@ -12,6 +12,7 @@ use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, permission_denied, unauthenticated};
 use requests::{limits, normalize};
+use service_kit::token::{ScopedPurpose, TokenPurpose};
 use service_kit::{
     CONTROL_GROUP, ProviderSignIn, Stored, Transaction, not_allowed, retry_on_conflict,
 };
@@ -19,7 +20,7 @@ use service_kit::{
 use crate::id_token::Identity;
 use crate::oidc::{Attempt, Provider};
 use crate::stored::User;
-use crate::{Auth, LEADER_WAIT, jwt, people, secrets, users, v1};
+use crate::{Auth, LEADER_WAIT, jwt, lost_access, people, secrets, users, v1};
 
 /// How long the user has to sign in at the provider.
 const ATTEMPT_MS: u64 = 10 * 60 * 1_000;
@@ -36,8 +37,8 @@ fn provider(auth: &Auth) -> Result<&Provider, Refusal> {
 }
 
 /// Returns the purpose of the token that holds an attempt.
-fn purpose(auth: &Auth) -> String {
-    format!("sso attempt of {}", auth.context.cluster_id)
+fn purpose(auth: &Auth) -> ScopedPurpose<'_> {
+    TokenPurpose::SsoAttempt.within(&auth.context.cluster_id)
 }
 
 async fn start(
@@ -59,12 +60,12 @@ async fn start(
     let authorization_url = provider.authorization_url(&attempt).await?;
     let plaintext = serde_json::to_vec(&attempt).map_err(|error| internal(error.to_string()))?;
     let expires_wall_ms = auth.context.now_ms() + ATTEMPT_MS;
-    let attempt = auth.context.sign_private_token(&purpose(auth), &plaintext, expires_wall_ms);
+    let attempt = auth.context.sign_private_token(purpose(auth), &plaintext, expires_wall_ms);
     Ok(v1::StartSsoResponse { authorization_url, attempt })
 }
 
 fn open_attempt(auth: &Auth, request: &v1::FinishSsoRequest) -> Option<Attempt> {
-    let token = auth.context.verify_private_token(&purpose(auth), &request.attempt).ok()?;
+    let token = auth.context.verify_private_token(purpose(auth), &request.attempt).ok()?;
     let attempt: Attempt = serde_json::from_slice(&token.payload).ok()?;
     jwt::secrets_match(&attempt.state, &request.state).then_some(attempt)
 }
@@ -146,6 +147,7 @@ async fn admit(auth: &Auth, issuer: &str, identity: &Identity) -> Result<Stored<
             Some(read) if read.value == user => return Ok(read),
             Some(read) => {
                 let mut transaction = Transaction::default();
+                lost_access::record(auth, &read.value, &mut user, &mut transaction).await?;
                 user.save(transaction.require_unchanged(&read));
                 transaction.use_reserve();
                 transaction

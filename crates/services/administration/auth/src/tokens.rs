@@ -4,11 +4,13 @@
 //! subject's kind is signed, so one kind cannot pass for another.
 
 use keyring::Keyring;
-use keyring::token::{self, TokenError};
+use keyring::token::{self, ScopedPurpose, TokenError, TokenPurpose};
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal, unauthenticated};
 use requests::limits;
 use serde::{Deserialize, Serialize};
+
+use crate::logout::VisitorSession;
 
 /// How many characters of the cluster ID a token contains, to recognize other clusters' tokens.
 const CLUSTER_PREFIX_CHARS: usize = 8;
@@ -51,6 +53,9 @@ pub(crate) struct Visitor {
     /// The only conversation that the token reaches, or empty for all of the customer's.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) conversation_id: String,
+    /// The session of a verified customer's device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) session: Option<VisitorSession>,
 }
 
 /// Signs and verifies one cluster's tokens.
@@ -63,13 +68,13 @@ impl Signer<'_> {
     pub(crate) fn sign(&self, claims: &Claims) -> String {
         let subject = serde_json::to_vec(&claims.subject).expect("a subject has only string keys");
         let payload = [self.cluster_prefix().as_bytes(), &subject[..]].concat();
-        self.keyring.sign(&self.purpose(), &payload, claims.expires_wall_ms)
+        self.keyring.sign(self.purpose(), &payload, claims.expires_wall_ms)
     }
 
     /// Returns the claims of a valid token of this cluster.
     pub(crate) fn verify(&self, text: &str, now_ms: u64) -> Result<Claims, Refusal> {
         let prefix = self.cluster_prefix().as_bytes();
-        let token = self.keyring.verify(&self.purpose(), text, now_ms).map_err(|error| {
+        let token = self.keyring.verify(self.purpose(), text, now_ms).map_err(|error| {
             let claimed = token::unverified_payload(text);
             if claimed.is_some_and(|payload| !payload.starts_with(prefix)) {
                 unauthenticated("the token belongs to another cluster")
@@ -82,8 +87,8 @@ impl Signer<'_> {
         Ok(Claims { expires_wall_ms: token.expires_wall_ms, subject })
     }
 
-    fn purpose(&self) -> String {
-        format!("tokens of {}", self.cluster_id)
+    fn purpose(&self) -> ScopedPurpose<'_> {
+        TokenPurpose::Bearer.within(self.cluster_id)
     }
 
     fn cluster_prefix(&self) -> &str {
@@ -139,15 +144,12 @@ pub fn recovery_token(keyring: &Keyring, cluster_id: &str, expires_wall_ms: u64)
 /// Returns the token that authorizes `CreateFirstAdmin`. It is valid until the cluster has an admin
 /// or its key is retired, and it is not a bearer token.
 pub fn setup_token(keyring: &Keyring, cluster_id: &str) -> String {
-    format!("{SETUP_PREFIX}{}", keyring.sign(&setup_purpose(cluster_id), &[], token::NEVER))
+    let purpose = TokenPurpose::Setup.within(cluster_id);
+    format!("{SETUP_PREFIX}{}", keyring.sign(purpose, &[], token::NEVER))
 }
 
 /// Returns true for a valid token from [`setup_token`].
 pub(crate) fn is_setup_token(context: &service_kit::ServiceContext, text: &str) -> bool {
-    let purpose = setup_purpose(&context.cluster_id);
-    text.strip_prefix(SETUP_PREFIX).is_some_and(|text| context.verify_token(&purpose, text).is_ok())
-}
-
-fn setup_purpose(cluster_id: &str) -> String {
-    format!("setup of {cluster_id}")
+    let purpose = TokenPurpose::Setup.within(&context.cluster_id);
+    text.strip_prefix(SETUP_PREFIX).is_some_and(|text| context.verify_token(purpose, text).is_ok())
 }

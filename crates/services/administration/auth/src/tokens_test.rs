@@ -6,6 +6,7 @@ use proto_api::v1::ErrorReason::{FieldInvalid, TokenExpired, Unauthenticated};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 use service_kit::testing::MemoryChannels;
+use service_kit::token::TokenPurpose;
 use service_kit::{ChannelInfo, Channels};
 
 use crate::fixture_test::{Node, reason};
@@ -18,7 +19,7 @@ fn admin_token(node: &Node) -> String {
     recovery_token(&node.context.keyring, &node.context.cluster_id, expires_wall_ms)
 }
 
-async fn visit(
+pub(crate) async fn visit(
     node: &Node,
     account: &str,
     identity_jwt: &str,
@@ -28,22 +29,27 @@ async fn visit(
         account: account.into(),
         identity_jwt: identity_jwt.into(),
         previous_token: previous_token.into(),
+        ..Default::default()
     };
     node.call(request).await
 }
 
-async fn node_with_identity_secret() -> Node {
+pub(crate) async fn node_with_identity_secret() -> Node {
     let node = Node::start(1, false).await;
+    set_identity_secret(&node).await;
+    node
+}
+
+pub(crate) async fn set_identity_secret(node: &Node) {
     let set = v1::SetSecretRequest {
         name: "identity-web".into(),
         value: SECRET.into(),
         ..Default::default()
     };
     node.call(set).await.unwrap();
-    node
 }
 
-fn identity(claims: &Value) -> String {
+pub(crate) fn identity(claims: &Value) -> String {
     jwt::sign("", SECRET.as_bytes(), claims)
 }
 
@@ -69,7 +75,7 @@ async fn malformed_forged_foreign_and_expired_tokens_are_refused() {
     // The first 30 characters hold the MAC.
     let spliced = format!("{}{}", &visitor[..30], &token[30..]);
     let payload = service_kit::token::unverified_payload(&token).unwrap();
-    let misused = node.context.sign_token("attachment path", &payload, u64::MAX);
+    let misused = node.context.sign_token(TokenPurpose::AttachmentPath, &payload, u64::MAX);
     let foreign = admin_token(&Node::start(2, false).await);
     let truncated = (0..token.len()).map(|length| &token[..length]);
     for bad in

@@ -14,7 +14,7 @@ use service_kit::{
 };
 
 use crate::stored::{PasswordHash, PasswordNotice, SetupDone, User};
-use crate::{Auth, DEV_TOKEN, api_keys, password_links, samples, totp, v1};
+use crate::{Auth, DEV_TOKEN, api_keys, lost_access, password_links, samples, totp, v1};
 
 /// The roles that a user can have, from the least to the most privileged.
 pub const STAFF_ROLES: [Role; 3] = [Role::Agent, Role::Supervisor, Role::Admin];
@@ -87,6 +87,7 @@ impl User {
 
     pub(crate) fn revoke_tokens(&mut self) {
         self.generation += 1;
+        self.oldest_session_generation = None;
         self.kept_session.clear();
         self.ended_sessions.clear();
     }
@@ -207,12 +208,12 @@ impl From<User> for v1::User {
     }
 }
 
-/// Returns true if what an admin has vouched for at `generation` no longer counts: their password was
-/// reset since, or they are not an enabled admin. An admin without a record is always trusted.
+/// Returns true if what an admin has vouched for at `generation` no longer counts: they have lost
+/// access since, or are not an enabled admin. An admin without a record is always trusted.
 pub(crate) fn has_lost_trust(auth: &Auth, admin: &str, generation: u64) -> Result<bool, Refusal> {
     let control = auth.context.store.local_control();
     let has_left = control.get::<User>(admin)?.is_some_and(|user| !user.value.is_enabled_admin());
-    Ok(has_left || control.password_history(admin)?.was_reset_since(generation))
+    Ok(has_left || control.password_history(admin)?.ends_shared(generation))
 }
 
 /// Returns a user with what depends on other records.
@@ -341,6 +342,8 @@ pub(crate) async fn replace(
         };
         transaction.require_unchanged(other);
     }
+    let mut user = user.clone();
+    lost_access::record(auth, &read.value, &mut user, transaction).await?;
     user.save(transaction.require_unchanged(read));
     transaction.use_reserve();
     Ok(())

@@ -183,6 +183,7 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
         audit: dev.audit.clone(),
         dev_credentials: false,
         is_staying: Arc::new(|| true),
+        has_format_11: Arc::new(|| true),
     };
     let production = crate::register(&dev.context, &mut Default::default(), deps).await.unwrap();
     assert_eq!(reason(production.authenticate(&token)), Some(Unauthenticated));

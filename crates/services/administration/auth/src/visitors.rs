@@ -20,7 +20,7 @@ use service_kit::block_list::ANONYMOUS_PREFIX;
 use service_kit::{Address, DAY_MS, VisitorTokens};
 
 use crate::jwt::{self, Unverified};
-use crate::tokens::{Claims, Subject, Visitor};
+use crate::tokens::{self, Claims, Subject, Visitor};
 use crate::{Auth, secrets, v1};
 
 /// Maximum length of a token, which must fit into the 8 KiB of a request's headers.
@@ -41,7 +41,14 @@ struct Identity {
 }
 
 impl Visitor {
-    pub(crate) fn into_principal(self, expires_wall_ms: u64) -> Principal {
+    /// Returns true for an anonymous visitor's token. A verified customer needs a new JWT, so that the
+    /// backend decides how long they stay signed in.
+    pub(crate) fn is_renewable(&self) -> bool {
+        !self.verified && self.conversation_id.is_empty()
+    }
+
+    fn into_principal(self, expires_wall_ms: u64) -> Principal {
+        let credential_id = self.session_id(expires_wall_ms);
         let attributes = self.attributes.into_iter();
         Principal {
             role: Role::Customer.into(),
@@ -52,21 +59,33 @@ impl Visitor {
             conversation_id: self.conversation_id,
             attributes: attributes.map(|(name, value)| CustomerAttribute { name, value }).collect(),
             expires_wall_ms,
+            credential_id,
             ..Principal::default()
         }
     }
 }
 
 impl Auth {
-    /// Checks that a visitor is not blocked, and that their account's widget is not disabled.
+    /// Returns the caller of a visitor token, unless they have logged out, they are blocked or their
+    /// account's widget is disabled.
     pub(crate) fn admit_visitor(
         &self,
-        visitor: &Visitor,
+        visitor: Visitor,
+        expires_wall_ms: u64,
         address: Option<IpAddr>,
-    ) -> Result<(), Refusal> {
-        let account = visitor.account.clone();
-        let identity = Address { account, customer: visitor.customer.clone() };
-        self.context.admit_visitor(&identity, visitor.verified, address)
+    ) -> Result<Principal, Refusal> {
+        let caller = visitor.into_principal(expires_wall_ms);
+        if self.has_logged_out(&caller.credential_id) {
+            return Err(tokens::invalid());
+        }
+        let identity = Address { account: caller.account.clone(), customer: caller.name.clone() };
+        self.context.admit_visitor(&identity, caller.verified, address)?;
+        Ok(caller)
+    }
+
+    /// Returns the longest lifetime of a new visitor token.
+    pub(crate) fn visitor_lifetime_ms(&self) -> u64 {
+        u64::from(self.context.config.borrow().auth.visitor_days) * DAY_MS
     }
 }
 
@@ -102,8 +121,9 @@ async fn create(
     if channel.is_some_and(|channel| channel.is_email) {
         return Err(field_invalid("account", "is a mailbox, which has no visitors"));
     }
-    let days = auth.context.config.borrow().auth.visitor_days;
-    let mut expires_wall_ms = auth.context.now_ms() + u64::from(days) * DAY_MS;
+
+    let now_ms = auth.context.now_ms();
+    let mut expires_wall_ms = now_ms + auth.visitor_lifetime_ms();
     let visitor = match (request.identity_jwt.is_empty(), request.previous_token.is_empty()) {
         (true, true) => Visitor {
             account: request.account.clone(),
@@ -117,20 +137,23 @@ async fn create(
             let others = identity.identities.take().unwrap_or_default();
             let visitor = verified_visitor(&request.account, identity)?;
             link_identities(auth, &visitor, others).await?;
-            visitor
+            let lifetime_ms = expires_wall_ms.saturating_sub(now_ms);
+            let session = auth.continue_session(&request.logout_token, lifetime_ms);
+            Visitor { session: Some(session), ..visitor }
         }
         (false, false) => {
             return Err(field_invalid("previous_token", "cannot be combined with identity_jwt"));
         }
     };
-    auth.admit_visitor(&visitor, address)?;
-    let subject = Subject::Visitor(visitor.clone());
+
+    let principal = auth.admit_visitor(visitor.clone(), expires_wall_ms, address)?;
+    let logout_token = auth.logout_token(&visitor, expires_wall_ms);
+    let subject = Subject::Visitor(visitor);
     let token = auth.signer().sign(&Claims { expires_wall_ms, subject });
     if token.len() > TOKEN_BYTES_MAX {
         return Err(field_invalid("identity_jwt", "has attributes that are too long for a token"));
     }
-    let principal = Some(visitor.into_principal(expires_wall_ms));
-    Ok(v1::CreateVisitorTokenResponse { token, principal })
+    Ok(v1::CreateVisitorTokenResponse { token, principal: Some(principal), logout_token })
 }
 
 /// Links the identities that a JWT names to its customer. Only a malformed claim is an error: a
@@ -158,14 +181,11 @@ async fn link_identities(
     Ok(())
 }
 
-/// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so
-/// that the backend decides how long they stay signed in.
+/// Returns the anonymous customer of the previous token.
 fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor, Refusal> {
     match auth.verify_token(&request.previous_token)?.subject {
         Subject::Visitor(visitor)
-            if !visitor.verified
-                && visitor.conversation_id.is_empty()
-                && visitor.account == request.account =>
+            if visitor.is_renewable() && visitor.account == request.account =>
         {
             Ok(visitor)
         }
@@ -246,6 +266,6 @@ fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusa
         verified: true,
         display_name: open.display_name,
         attributes: attributes.map(|attribute| (attribute.name, attribute.value)).collect(),
-        conversation_id: String::new(),
+        ..Visitor::default()
     })
 }

@@ -60,15 +60,14 @@ impl TestCalls {
     }
 }
 
-/// Returns the number on which an agent takes calls, or an empty string for the browser. A reset of
-/// the password of the user who chose the number ends the forwarding.
+/// Returns the number on which an agent takes calls, or an empty string for the browser. The
+/// forwarding ends with the access of the user who chose the number.
 pub(crate) fn phone_of(context: &ServiceContext, agent: &str) -> Result<String, Refusal> {
     let Some(stored) = context.store.local_control().get::<AgentPhone>(agent)? else {
         return Ok(String::new());
     };
     let phone = stored.value;
-    let has_ended =
-        context.password_history(&phone.user)?.was_reset_since(phone.credential_generation);
+    let has_ended = context.password_history(&phone.user)?.ends_shared(phone.credential_generation);
     Ok(if has_ended { String::new() } else { phone.number })
 }
 

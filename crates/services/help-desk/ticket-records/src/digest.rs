@@ -75,9 +75,9 @@ fn topic_of(kind: NotificationKind) -> NotificationTopic {
 }
 
 impl NotificationProfile {
-    /// Removes the devices that were added with an earlier password of the user.
+    /// Removes the devices that were added before the user last lost access.
     pub fn drop_ended_devices(&mut self, history: &service_kit::PasswordHistory) {
-        self.devices.retain(|device| !history.has_changed_since(device.credential_generation));
+        self.devices.retain(|device| !history.ends_personal(device.credential_generation));
     }
 
     /// Returns the user's choice for a topic, or else the default.

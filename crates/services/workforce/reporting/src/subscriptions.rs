@@ -75,6 +75,14 @@ impl Subscription {
         is_unlimited(caller) || (caller.sites == self.sites && caller.queues == self.queues)
     }
 
+    /// Returns true if the report covers nothing beyond a user's sites and queues.
+    fn is_within_limits_of(&self, user: &Principal) -> bool {
+        let is_within = |own: &[String], limit: &[String]| {
+            limit.is_empty() || (!own.is_empty() && own.iter().all(|name| limit.contains(name)))
+        };
+        is_within(&self.sites, &user.sites) && is_within(&self.queues, &user.queues)
+    }
+
     /// Schedules the first email about a period that ends after `after_ms`.
     fn schedule(&mut self, after_ms: u64) -> Result<(), Refusal> {
         let settings = self.view()?;
@@ -145,16 +153,18 @@ impl Reporting {
         Err(field_invalid(&format!("subscription.{field}"), problem))
     }
 
-    /// Refuses a subscription whose recipients a thief of its editor's password may have chosen.
+    /// Refuses a subscription whose recipients were chosen with access that has since been lost.
     fn check_editor(&self, subscription: &Subscription) -> Result<(), Refusal> {
         let editor = &subscription.editor;
-        if self
-            .context
-            .password_history(editor)?
-            .was_reset_since(subscription.credential_generation)
-        {
+        let history = self.context.password_history(editor)?;
+        // Narrowing a supervisor's sites or queues is no demotion, but it can hide these figures.
+        let may_read = self.staff.limited_principal(editor)?.map_or(editor.is_empty(), |user| {
+            user.role() != Role::Agent && subscription.is_within_limits_of(&user)
+        });
+        if history.ends_shared(subscription.credential_generation) || !may_read {
             return Err(not_allowed(format!(
-                "the password of {editor} was reset; check the recipients and save it again"
+                "the password of {editor} was reset, or they have lost access to this report; \
+                 check the recipients and save it again"
             )));
         }
         Ok(())

@@ -50,6 +50,8 @@ impl Credential {
         if response.headers().contains_key(Status::GRPC_STATUS) {
             return response;
         }
+        // Subscribe first, so that a logout right after the check is not missed.
+        let logouts = self.authenticator.logouts(&self.principal);
         // The client may have delayed its request until after a revocation.
         if let Err(refused) = self.verify() {
             return status(refused).into_http();
@@ -60,7 +62,7 @@ impl Credential {
                 reader: AtomicWaker::new(),
             });
             let stream = shared.clone();
-            let watch = async move { stream.revoke(self.invalidated().await) };
+            let watch = async move { stream.revoke(self.invalidated(logouts).await) };
             let _watcher = executor.spawn("stream credential", watch).abort_on_drop();
             AxumBody::new(GuardedBody { shared, _watcher })
         })
@@ -82,11 +84,12 @@ impl Credential {
     }
 
     /// Waits until the credential is no longer valid, and returns the reason.
-    async fn invalidated(mut self) -> Refusal {
+    async fn invalidated(mut self, mut logouts: Option<watch::Receiver<u64>>) -> Refusal {
         loop {
             tokio::select! {
                 biased;
-                () = changed(&mut self.changes) => {}
+                () = changed(Some(&mut self.changes)) => {}
+                () = changed(logouts.as_mut()) => {}
                 () = expired(&self.edge, self.principal.expires_wall_ms) => {}
             }
             if let Err(refused) = self.verify() {
@@ -96,10 +99,13 @@ impl Credential {
     }
 }
 
-async fn changed(changes: &mut watch::Receiver<u64>) {
-    if changes.changed().await.is_err() {
-        std::future::pending::<()>().await;
+async fn changed(changes: Option<&mut watch::Receiver<u64>>) {
+    if let Some(changes) = changes
+        && changes.changed().await.is_ok()
+    {
+        return;
     }
+    std::future::pending().await
 }
 
 /// Waits until the wall clock has reached `expires_wall_ms`, or forever if that is 0.

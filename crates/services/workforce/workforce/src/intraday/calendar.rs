@@ -13,6 +13,7 @@ use ics::components::Property;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
+use service_kit::token::TokenPurpose;
 use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, token};
 use tokio::sync::Semaphore;
 
@@ -26,7 +27,7 @@ use crate::v1::{
     ShiftActivityKind,
 };
 
-const PURPOSE: &str = "calendar feed";
+const PURPOSE: TokenPurpose = TokenPurpose::CalendarFeed;
 const FEED_DAYS_BACK: u64 = 28;
 const FEED_DAYS_AHEAD: u64 = 91;
 /// How many feeds one node builds at the same time.
@@ -130,9 +131,9 @@ impl Workforce {
         String::from_utf8(token.payload).ok()
     }
 
-    /// Returns true if a feed was created with an earlier password of its user.
+    /// Returns true if a feed was created before its user last lost access.
     fn has_ended(&self, feed: &CalendarFeed) -> Result<bool, Refusal> {
-        Ok(self.context.password_history(&feed.user)?.has_changed_since(feed.credential_generation))
+        Ok(self.context.password_history(&feed.user)?.ends_personal(feed.credential_generation))
     }
 
     /// Returns a feed's text, unless it is revoked or its user no longer works as its agent.
