@@ -95,6 +95,17 @@ test("the dialog asks for the first site's own name, and a waiting site can be c
     await expect.poll(peerAddress).toBe("fra.example.com:7401");
     await dialog.getByRole("button", { name: "Close" }).click();
 
+    await test.step("the command's token is listed, and can be revoked", async () => {
+      const row = region(page, "Join tokens").getByRole("row", { name: /Shanghai/ });
+      await expect(row).toBeVisible(SLOW);
+      await expectAccessible(page, "cluster-join-tokens");
+      await row.getByRole("button").click();
+      await page.getByRole("menuitem", { name: "Revoke" }).click();
+      await dialog.getByRole("button", { name: "Revoke" }).click();
+      await expect(region(page, "Open join tokens")).toHaveCount(0);
+      await expect(region(page, "New site: Shanghai")).toContainText("needs a new command");
+    });
+
     await region(page, "New site: Shanghai").getByRole("button", { name: "Do not add Shanghai" }).click();
     await dialog.getByRole("button", { name: "Do not add Shanghai" }).click();
     await expect(page.getByRole("region", { name: /^New site/ })).toHaveCount(0);

@@ -35,7 +35,7 @@ pub use cluster::{
     NodeRemoveArgs, NodesArgs, ProfileArgs, ProfileCommand, ResumeArgs, SiteAddArgs, SiteCommand,
     SiteRenameArgs, SiteReplaceArgs, SiteRetireArgs, SitesArgs,
 };
-pub use keys::{AdminTokenArgs, JoinTokenArgs, TokenArgs, TokenCommand};
+pub use keys::{AdminTokenArgs, JoinTokenArgs, RevokeTokenArgs, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
@@ -99,7 +99,7 @@ pub enum Command {
     /// Writes the configuration file once the node has joined, so later restarts only need
     /// `antiphon serve`.
     Join(JoinArgs),
-    /// Create join tokens and admin tokens.
+    /// Create, list and revoke join tokens, and create admin tokens.
     Token(TokenArgs),
     /// Configure, create, list, verify and restore backups.
     Backup(BackupArgs),

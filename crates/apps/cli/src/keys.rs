@@ -1,16 +1,20 @@
-//! `antiphon token join`.
+//! `antiphon token join`, `list` and `revoke`.
 
 use std::path::Path;
 
 use cli_core::OutputFormat;
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
+use cli_core::table::{new_table, render_table};
 use cli_core::{date, json};
-use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse};
+use cluster_keys::v1::{
+    CreateJoinTokenRequest, CreateJoinTokenResponse, ListJoinTokensRequest, RevokeJoinTokenRequest,
+};
 use platform::real::Threads;
 use server::JoinTokens;
 
-use crate::args::JoinTokenArgs;
+use crate::args::{JoinTokenArgs, RevokeTokenArgs};
 
 /// Prints a join token. Only the token goes to standard output, so that a script can capture it.
 pub fn join_token(args: &JoinTokenArgs) -> Result<Exit, CliError> {
@@ -39,6 +43,7 @@ fn issue_from_directory(
     Ok(CreateJoinTokenResponse {
         token: tokens.issue(&request.site, expires_wall_ms, &env.random),
         expires_wall_ms,
+        token_id: String::new(),
     })
 }
 
@@ -50,9 +55,33 @@ fn print_token(args: &JoinTokenArgs, created: &CreateJoinTokenResponse) -> Resul
     outln!("{}", created.token);
     let expires = date::format_timestamp(created.expires_wall_ms);
     eprintln!("the token admits one node, until {expires}");
+    if !created.token_id.is_empty() {
+        eprintln!("to end it earlier: antiphon token revoke {}", created.token_id);
+    }
     eprintln!(
         "next, on the new machine: antiphon join HOST:PORT --site {} --token TOKEN",
         args.site
     );
     Ok(Exit::Ok)
+}
+
+/// Prints the join tokens that can still admit a node.
+pub async fn list_tokens(args: &ConnectionArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(args)?;
+    conn.show_all(ListJoinTokensRequest::default(), |open| {
+        let mut table = new_table(&["ID", "SITE", "CREATED BY", "EXPIRES"]);
+        for token in open.tokens {
+            let expires = date::format_timestamp(token.expires_wall_ms);
+            table.add_row([token.token_id, token.site, token.created_by, expires]);
+        }
+        out!("{}", render_table(&table));
+    })
+    .await
+}
+
+/// Revokes a join token.
+pub async fn revoke_token(args: &RevokeTokenArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let request = RevokeJoinTokenRequest { token_id: args.id.clone(), ..Default::default() };
+    conn.submit(request, &format!("revoked join token {}", args.id)).await
 }

@@ -126,6 +126,8 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Join(args) => local::join(args),
         Command::Token(args) => match args.command {
             args::TokenCommand::Join(args) => keys::join_token(&args),
+            args::TokenCommand::List(args) => run_as_client(keys::list_tokens(&args)),
+            args::TokenCommand::Revoke(args) => run_as_client(keys::revoke_token(&args)),
             args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
         Command::Cluster(ClusterCommand::BootstrapSecret(args)) => local::bootstrap_secret(&args),

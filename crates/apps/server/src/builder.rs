@@ -519,6 +519,7 @@ fn connect_keys(
         forwarder: inner.forwarder.clone(),
         control: control.state.clone(),
         node_id: storage.identity.node_id,
+        audit: tokio::sync::SetOnce::new(),
     })
 }
 

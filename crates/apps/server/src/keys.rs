@@ -12,16 +12,23 @@ use forward::Forwarder;
 use forward::serve::PeerKeys;
 use keyring::{Key, KeyId, Keyring};
 use platform::PublicKey;
-use proto_api::v1::Refusal;
+use ports::{AuditEvent, AuditLog};
+use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{
     FetchKeysRequest, FetchKeysResponse, JoinRequest, JoinResponse, StoreKeyRequest,
     StoreKeyResponse,
 };
 use requests::errors;
+use requests::limits::SHORT_BYTES_MAX;
 use service_kit::ServiceContext;
+use tokio::sync::SetOnce;
 
 /// Timeout for sending a key to one member, or for fetching its keys.
 const KEY_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The action of a join in the audit log.
+const JOIN_ACTION: &str = "KeyService.JoinNode";
+/// The principal of a join that no recorded token stands for. It took the keys on a member's disk.
+const KEY_HOLDER: &str = "user:system:recovery";
 
 /// The node's keys, with access to the rest of the cluster.
 pub(crate) struct ConnectedKeys {
@@ -30,6 +37,8 @@ pub(crate) struct ConnectedKeys {
     pub(crate) forwarder: Forwarder,
     pub(crate) control: ControlStateWatch,
     pub(crate) node_id: u64,
+    /// Set when the services have started, which is after the peer port has opened.
+    pub(crate) audit: SetOnce<Arc<dyn AuditLog>>,
 }
 
 impl ConnectedKeys {
@@ -65,6 +74,12 @@ impl KeyHost for ConnectedKeys {
 
     fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
         self.keys.join_tokens().encode(site, expires_wall_ms, id)
+    }
+
+    fn node_admitted_by(&self, token_id: u64) -> Option<String> {
+        let state = self.control.latest();
+        let node = state.nodes.values().find(|node| node.credential.token_id == token_id);
+        node.map(|node| node.name.to_string())
     }
 
     async fn files_to_copy(&self) -> Option<u64> {
@@ -142,7 +157,53 @@ impl PeerKeys for ConnectedKeys {
                 *address = own;
             }
         }
-        cluster_keys::check_not_revoked(&self.context.store, request.token_id).await
+
+        let staff = auth::staff_directory(&self.context);
+        match cluster_keys::check_not_revoked(&self.context, &*staff, request.token_id).await {
+            // A member needs no token, so it may also repeat its join with one that has ended.
+            Err(_) if self.control.latest().has_member_key(&request.site, &request.public_key) => {
+                request.token_id = 0;
+                Ok(())
+            }
+            Err(refused) => {
+                self.audit_join(request, Some(&refused)).await;
+                Err(refused)
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    /// Only a genuine token or a member's key gets this far, so a stranger cannot fill the log.
+    async fn audit_join(&self, request: &JoinRequest, refused: Option<&Refusal>) {
+        // A node retries the other failures, which say nothing about its token.
+        let refusal = refused.map(Refusal::reason);
+        if refusal.is_some_and(|reason| reason != ErrorReason::JoinTokenInvalid) {
+            return;
+        }
+
+        // Under the token's creator, the join shows up among all else that this admin has done.
+        let creator = cluster_keys::creator_of(&self.context, request.token_id).await;
+        let creator = creator.unwrap_or_else(|corrupt| {
+            tracing::warn!(corrupt.message, "cannot tell who created a join token");
+            None
+        });
+        let short = |text: &str| service_kit::truncate(text, SHORT_BYTES_MAX).to_owned();
+        let mut details = vec![
+            ("site".to_owned(), short(&request.site)),
+            ("peer_address".to_owned(), short(&request.peer_address)),
+        ];
+        if creator.is_some() {
+            details.push(("token_id".to_owned(), request.token_id.to_string()));
+        }
+        let event = AuditEvent {
+            principal: creator.unwrap_or_else(|| KEY_HOLDER.to_owned()),
+            action: JOIN_ACTION.to_owned(),
+            target: short(&request.node),
+            refusal,
+            details,
+            ..AuditEvent::default()
+        };
+        self.audit.wait().await.record(event).await;
     }
 
     fn welcome(&self, response: &mut JoinResponse, key: &PublicKey) {

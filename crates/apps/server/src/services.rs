@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::Edge;
 use bootstrap::NodeError;
 use cells::CellHost;
-use cluster_keys::KeyHost;
+use cluster_keys::KeyHost as _;
 use control_state::RoutingConfigWatch;
 use ports::{AuditLog, Authenticator, ConversationPrivacy};
 use requests::methods::MethodTable;
@@ -15,6 +15,7 @@ use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
 use crate::builder::NodeDeps;
+use crate::keys::ConnectedKeys;
 use crate::purge::LocalStorage;
 
 /// What the services provide to the rest of the node.
@@ -41,15 +42,18 @@ fn auth_deps(
     context: &ServiceContext,
     node: &LocalNode,
     audit: Arc<dyn AuditLog>,
-    host: Arc<dyn KeyHost>,
+    keys: Arc<ConnectedKeys>,
 ) -> auth::AuthDeps {
     let name = context.node_name.clone();
+    let control = keys.control.clone();
+    let has_format_11 = move || control.latest().cluster_version >= types::version::VERSION_11;
     let is_staying =
-        move || host.members().into_iter().any(|member| member.name == name && !member.is_leaving);
+        move || keys.members().into_iter().any(|member| member.name == name && !member.is_leaving);
     auth::AuthDeps {
         audit,
         dev_credentials: node.dev_credentials,
         is_staying: Arc::new(is_staying),
+        has_format_11: Arc::new(has_format_11),
     }
 }
 
@@ -62,7 +66,7 @@ fn acme_port(deps: &NodeDeps) -> Option<addresses::ApiPort> {
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
-    keys: Arc<dyn KeyHost>,
+    keys: Arc<ConnectedKeys>,
     replicas: Arc<LocalReplicas>,
     storage: Arc<LocalStorage>,
     node: LocalNode,
@@ -71,16 +75,17 @@ pub(crate) async fn start(
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
+    assert!(keys.audit.set(audit.clone()).is_ok(), "a node starts its services once");
     let deps = auth_deps(context, &node, audit.clone(), keys.clone());
     let authenticator = auth::register(context, &mut registry, deps).await?;
-    cluster_keys::register(context, &mut registry, keys);
+    let staff = auth::staff_directory(context);
+    cluster_keys::register(context, &mut registry, keys, staff.clone());
     let addresses = addresses::register(context, &mut registry, acme_port(node_deps)).await?;
     backup::register(context, &mut registry, replicas.clone());
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
     let console = web_console::register(context, &mut registry, node, widgets);
-    let staff = auth::staff_directory(context);
     desk::register(context, &mut registry, staff.clone());
     team_chat::register(context, &mut registry, staff.clone());
     wallboard::register(context, &mut registry);

@@ -108,6 +108,8 @@ impl crate::serve::PeerKeys for StubNode {
         Ok(())
     }
 
+    async fn audit_join(&self, _: &pb::JoinRequest, _: Option<&Refusal>) {}
+
     fn welcome(&self, _: &mut pb::JoinResponse, _: &platform::PublicKey) {}
 
     async fn store_key(&self, _: &pb::StoreKeyRequest) -> Result<pb::StoreKeyResponse, Refusal> {

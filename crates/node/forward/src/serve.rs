@@ -74,6 +74,8 @@ pub struct ForwardHandler {
 pub trait PeerKeys: Send + Sync + 'static {
     /// Checks that a node may join, and replaces the request's token with the token's ID.
     async fn authorize(&self, request: &mut JoinRequest) -> Result<(), Refusal>;
+    /// Records the outcome of an authorized join in the audit log.
+    async fn audit_join(&self, request: &JoinRequest, refused: Option<&Refusal>);
     /// Adds the cluster's keys to the response for the node with the public key `key`.
     fn welcome(&self, response: &mut JoinResponse, key: &PublicKey);
     /// Durably stores a new cluster key.
@@ -278,6 +280,7 @@ impl ForwardService for ForwardHandler {
             ..ForwardCall::new(&request)
         };
         let joined = decode_response(self.forwarder.call(call).await);
+        self.keys.audit_join(&request, joined.as_ref().err()).await;
         let mut joined: JoinResponse = joined.map_err(errors::status)?;
         self.keys.welcome(&mut joined, &key);
         Ok(Response::new(joined))

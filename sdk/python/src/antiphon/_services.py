@@ -166,6 +166,8 @@ class AuthService(Service[C]):
     """Not stable: it can change in any release."""
     finish_sso = Unary("FinishSso", api.FinishSsoRequest, api.FinishSsoResponse)
     """Not stable: it can change in any release."""
+    revoke_visitor_token = Unary("RevokeVisitorToken", api.RevokeVisitorTokenRequest, api.RevokeVisitorTokenResponse, repeatable=True)
+    """Not stable: it can change in any release."""
 
 class CallbackService(Service[C]):
     _name = "antiphon.callbacks.v1.CallbackService"
@@ -725,6 +727,10 @@ class HotlineService(Service[C]):
 class KeyService(Service[C]):
     _name = "antiphon.keys.v1.KeyService"
     create_join_token = Unary("CreateJoinToken", api.CreateJoinTokenRequest, api.CreateJoinTokenResponse)
+    """Not stable: it can change in any release."""
+    list_join_tokens = Unary("ListJoinTokens", api.ListJoinTokensRequest, api.ListJoinTokensResponse, repeatable=True)
+    """Not stable: it can change in any release."""
+    revoke_join_token = Unary("RevokeJoinToken", api.RevokeJoinTokenRequest, api.RevokeJoinTokenResponse)
     """Not stable: it can change in any release."""
     rotate_key = Unary("RotateKey", api.RotateKeyRequest, api.RotateKeyResponse)
     """Not stable: it can change in any release."""

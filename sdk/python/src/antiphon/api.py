@@ -2309,12 +2309,20 @@ class CreateVisitorTokenRequest(Model):
     account: str = ""
     identity_jwt: str = ""
     previous_token: str = ""
-    _secrets = ["identity_jwt", "previous_token"]
+    logout_token: str = ""
+    _secrets = ["identity_jwt", "previous_token", "logout_token"]
 
 class CreateVisitorTokenResponse(Model):
     token: str = ""
     principal: Principal = UNSET
+    logout_token: str = ""
+    _secrets = ["token", "logout_token"]
+
+class RevokeVisitorTokenRequest(Model):
+    token: str = ""
     _secrets = ["token"]
+
+class RevokeVisitorTokenResponse(Model): ...
 
 class Secret(Model):
     name: str = ""
@@ -4457,7 +4465,28 @@ class CreateJoinTokenRequest(Model):
 class CreateJoinTokenResponse(Model):
     token: str = ""
     expires_wall_ms: int = 0
+    token_id: str = ""
     _secrets = ["token"]
+
+class ListJoinTokensRequest(Model):
+    page_size: int = 0
+    page_token: str = ""
+
+class ListJoinTokensResponse(Model):
+    tokens: Sequence[JoinToken] = ()
+    next_page_token: str = ""
+
+class JoinToken(Model):
+    token_id: str = ""
+    site: str = ""
+    created_by: str = ""
+    expires_wall_ms: int = 0
+
+class RevokeJoinTokenRequest(Model):
+    request_id: str = ""
+    token_id: str = ""
+
+class RevokeJoinTokenResponse(Model): ...
 
 class RotateKeyRequest(Model):
     request_id: str = ""

@@ -18,6 +18,12 @@ pub enum TokenCommand {
     ///
     /// The token gives its holder the cluster's keys, so keep it secret until it is used.
     Join(JoinTokenArgs),
+    /// List the join tokens that can still admit a node.
+    ///
+    /// Tokens that were created with `--data`, and those of a bootstrap secret, are not listed.
+    List(ConnectionArgs),
+    /// Revoke a join token.
+    Revoke(RevokeTokenArgs),
     /// Print an admin token, using the cluster key on this node's disk.
     ///
     /// Use it to regain access when no admin can sign in. The node may be running.
@@ -36,6 +42,14 @@ pub struct JoinTokenArgs {
     /// running.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RevokeTokenArgs {
+    /// The token's ID, as `antiphon token list` shows it.
+    pub id: String,
     #[command(flatten)]
     pub conn: ConnectionArgs,
 }

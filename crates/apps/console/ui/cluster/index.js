@@ -14,6 +14,7 @@ import { ActionDialog, closeDialog } from "./dialogs.js";
 import { DrillCard } from "./drill.js";
 import { Groups } from "./groups.js";
 import { sitesOf } from "./health.js";
+import { JoinTokens } from "./join-tokens.js";
 import { t } from "./messages.js";
 import { NewSites } from "./new-sites.js";
 import { Sites } from "./sites.js";
@@ -65,7 +66,7 @@ export function Screen() {
       (status) => html`<div class="content">
         <div class="column">
           <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} /><${ClockBanner} status=${status} />
-          <${Headline} status=${status} /><${Sites} status=${status} /><${NewSites} />
+          <${Headline} status=${status} /><${Sites} status=${status} /><${NewSites} /><${JoinTokens} />
           <${Groups} status=${status} /><${DrillCard} status=${status} />
         </div>
         <div class="column aside">

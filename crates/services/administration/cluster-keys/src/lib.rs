@@ -17,10 +17,10 @@ use std::sync::Arc;
 use keyring::{Key, KeyId};
 use proto_api::v1::Refusal;
 use requests::{errors, validate};
-use service_kit::{HOUR_MS, Registry, ServiceContext};
+use service_kit::{HOUR_MS, Registry, ServiceContext, StaffDirectory};
 
 pub use invitation::Invitation;
-pub use join_tokens::check_not_revoked;
+pub use join_tokens::{check_not_revoked, creator_of};
 pub use rotation::accepted_keys;
 
 service_kit::include_messages!("antiphon.keys");
@@ -56,6 +56,9 @@ pub trait KeyHost: Send + Sync + 'static {
     /// Creates the join token for `site` that has this ID.
     fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String;
 
+    /// Returns the name of the node that has joined with a token, even if it was removed since.
+    fn node_admitted_by(&self, token_id: u64) -> Option<String>;
+
     /// Returns how many files lack a copy, or `None` while they are being counted.
     async fn files_to_copy(&self) -> Option<u64>;
 
@@ -82,11 +85,17 @@ pub trait KeyHost: Send + Sync + 'static {
 struct KeyService {
     context: ServiceContext,
     host: Arc<dyn KeyHost>,
+    staff: Arc<dyn StaffDirectory>,
 }
 
 /// Adds the service to a node, and starts the task that follows key rotations.
-pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn KeyHost>) {
-    let service = KeyService { context: context.clone(), host };
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    host: Arc<dyn KeyHost>,
+    staff: Arc<dyn StaffDirectory>,
+) {
+    let service = KeyService { context: context.clone(), host, staff };
     let follower = service.clone();
     let stop = context.stop.clone();
     let following = async move {
@@ -97,20 +106,9 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn
 }
 
 service_kit::declare_handlers!(|service: &KeyService, request, call| {
-    v1::CreateJoinTokenRequest => {
-        let expires_wall_ms = token_expiry(request, service.context.now_ms())?;
-        let id = service.host.new_token_id();
-        let admin = service_kit::principal(call)?;
-        // A built-in admin has no password, and may need a token before the cluster has formed.
-        if !admin.is_built_in() {
-            let issuer = join_tokens::TokenIssuer::new(admin, id, expires_wall_ms);
-            issuer.store(&service.context.store).await?;
-        }
-        Ok(v1::CreateJoinTokenResponse {
-            token: service.host.join_token(&request.site, expires_wall_ms, id),
-            expires_wall_ms,
-        })
-    },
+    v1::CreateJoinTokenRequest => service.create_join_token(request, call).await,
+    v1::ListJoinTokensRequest => service.list_join_tokens(request).await,
+    v1::RevokeJoinTokenRequest => service.revoke_join_token(request, call).await,
     v1::RotateKeyRequest => service.rotate(request, call).await,
     v1::RetireKeysRequest => service.retire(request, call).await,
     v1::GetKeyStatusRequest => service.get_status().await,

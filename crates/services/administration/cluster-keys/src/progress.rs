@@ -54,7 +54,13 @@ impl KeyService {
         for pending in addresses.pending_sites() {
             let invitation = invitations.iter().find(|invitation| invitation.site == pending.site);
             let expires_wall_ms = invitation.map_or(0, |invitation| invitation.expires_wall_ms);
-            sites.push(waiting(context, &pending.site, &pending.url, expires_wall_ms));
+            let mut site = waiting(context, &pending.site, &pending.url, expires_wall_ms);
+            if let Some(invitation) = invitation
+                && self.has_ended(invitation.token_id).await?
+            {
+                site.set_state(NewSiteState::Expired);
+            }
+            sites.push(site);
         }
         let has_joined =
             |site: &str| members.iter().any(|node| node.site == site && !node.is_leaving);

@@ -13,7 +13,7 @@ use service_kit::{
 use toml_edit::DocumentMut;
 
 use crate::invitation::{Invitation, shared_settings};
-use crate::join_tokens::{RevokedToken, TokenIssuer};
+use crate::join_tokens::RevokedToken;
 use crate::site_sections::{self, check_id, invalid, remove_section, set_section};
 use crate::v1::{AddSiteRequest, AddSiteResponse, CancelSiteRequest, CancelSiteResponse};
 use crate::{KeyService, TOKEN_TTL_MS_MAX, progress};
@@ -30,7 +30,7 @@ pub(crate) struct SiteInvitation {
     #[prost(string, tag = "2")]
     pub(crate) url: String,
     #[prost(uint64, tag = "3")]
-    token_id: u64,
+    pub(crate) token_id: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) expires_wall_ms: u64,
     /// True if the routing configuration had the site before its first command.
@@ -110,7 +110,12 @@ impl KeyService {
         let mut writes = Transaction::default();
         writes.create_or_update(stored.as_ref(), &book);
         writes.create_or_update(earlier.as_ref(), &invitation);
-        writes.put(&TokenIssuer::new(admin, invitation.token_id, invitation.expires_wall_ms));
+        writes.put(&self.token_record(
+            admin,
+            site,
+            invitation.token_id,
+            invitation.expires_wall_ms,
+        ));
         if let Some(earlier) = &earlier {
             writes.put(&earlier.value.revocation());
         }
