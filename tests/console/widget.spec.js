@@ -503,6 +503,65 @@ test("a logout in one tab removes the chat from another", async ({ page, context
   await expect(widget.getByText("My secret")).toHaveCount(0);
 });
 
+/** Collects the tokens that a page's widget receives, as a thief of them would. */
+function copyTokens(page) {
+  const tokens = [];
+  page.on("response", async (response) => {
+    if (response.url().endsWith("/CreateVisitorToken") && response.ok()) tokens.push((await response.json()).token);
+  });
+  return tokens;
+}
+
+async function isAccepted(cluster, token) {
+  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+  const url = `${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`;
+  return (await fetch(url, { method: "POST", headers, body: "{}" })).ok;
+}
+
+test("a logout ends a copy of the token, although the page leaves at once", async ({ page, cluster, team }) => {
+  const tokens = copyTokens(page);
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "My secret");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  expect(await isAccepted(cluster, tokens[0])).toBe(true);
+
+  await page.evaluate(() => {
+    window.Antiphon.logout();
+    location.href = "about:blank";
+  });
+  await expect.poll(() => isAccepted(cluster, tokens[0])).toBe(false);
+});
+
+test("a logout ends the tokens of earlier pages after an outage, and spares another device", async ({
+  page,
+  browser,
+  cluster,
+  team,
+}) => {
+  const identity = (await identitySigner(cluster, team.account))("Jo");
+  const phone = await browser.newPage();
+  const [tokens, phoneTokens] = [copyTokens(page), copyTokens(phone)];
+  for (const device of [phone, page, page]) {
+    const widget = await openWidget(device, cluster, team.account, { identity });
+    await expect(widget.getByText("Hello, Jo.")).toBeVisible();
+  }
+  expect(tokens).toHaveLength(2);
+
+  // The page after signing out has no identity, and cannot reach the cluster.
+  await openWidget(page, cluster, team.account);
+  await page.route("**/RevokeVisitorToken", (route) => route.abort());
+  await page.evaluate(() => window.Antiphon.logout());
+  await expect(button(widgetOf(page), "Open chat")).toBeVisible();
+  await page.goto("about:blank");
+  await page.unrouteAll();
+  expect(await isAccepted(cluster, tokens[0])).toBe(true);
+
+  await openWidget(page, cluster, team.account);
+  for (const token of tokens) await expect.poll(() => isAccepted(cluster, token)).toBe(false);
+  expect(await isAccepted(cluster, phoneTokens[0])).toBe(true);
+  await phone.close();
+});
+
 test("logout forgets a configured name, and a script that removes the frame cannot freeze the page", async ({
   page,
   cluster,

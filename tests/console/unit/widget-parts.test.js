@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 const WIDGET = new URL("../../../crates/apps/console/ui/widget/", import.meta.url);
 /** The modules that load before the first view, if they are needed at all. */
-const AT_START = ["extras/index.js", "extras/logout.js", "extras/page-storage.js"];
+const AT_START = ["extras/index.js", "extras/page-storage.js"];
 
 /** Returns the URLs of the modules that a file imports on demand. */
 function lateImports(path) {

@@ -5,6 +5,7 @@
 
 import { effect, signal } from "../lib/preact.js";
 import { load, save, saveListeners, storedKeys } from "../lib/storage.js";
+import { forgetBefore, revokeCopied, revokeNow } from "./logout.js";
 
 /**
  * @typedef {Partial<Record<"language" | "theme" | "name" | "email" | "identity" | "pageUrl" | "position" | "offset" |
@@ -70,15 +71,14 @@ export async function connectToHost() {
   }
   await receiveOptions();
   const { logoutMs = 0, fullScreen } = options.peek();
-  const isForgotten = load(LOGOUT_KEY, 0, "sessionStorage") >= logoutMs;
-  if (!isForgotten) (await import("./extras/logout.js")).forgetBefore(LOGOUT_KEY, logoutMs);
+  forgetBefore(LOGOUT_KEY, logoutMs);
   if (isEmbedded) await Promise.all([keepCopy("localStorage", logoutMs), keepCopy("sessionStorage", logoutMs)]);
   // The panel stays open from page to page, unless it would cover the new page.
   if (isEmbedded && !wasToggled) isOpen.value = !fullScreen && load(OPEN_KEY, false, "sessionStorage");
 }
 
 /** The help center has the frame's origin, and stores a signed-in customer's JWT under the same prefix. @param {string} key */
-const isCopied = (key) => ["open", "anonymous.", "customer."].some((part) => key.startsWith(PREFIX + part));
+const isCopied = (key) => ["open", "anonymous.", "customer.", "device."].some((part) => key.startsWith(PREFIX + part));
 
 /**
  * Keeps a copy of the frame's storage in the host page's, and takes over the copy that another site's frame has left.
@@ -99,7 +99,8 @@ async function keepCopy(area, logoutMs) {
   /** @param {string | null} [text] */
   function adopt(text) {
     const copy = JSON.parse(text ?? "null");
-    if (!copy || copy.origin === location.origin || copy.logoutMs < logoutMs) return;
+    if (!copy || copy.origin === location.origin) return;
+    if (copy.logoutMs < logoutMs) return revokeCopied(copy.entries);
     // Two tabs would otherwise answer each other forever.
     saveListeners.delete(onSave);
     // What is missing from a tab's copy has been sent. Local storage also has entries from the company's other hosts.
@@ -124,6 +125,10 @@ async function keepCopy(area, logoutMs) {
 function receiveOptions() {
   return new Promise((resolve) => {
     listenToHost("toggle", ({ open }) => toggle(open === true, true));
+    listenToHost("logout", () => {
+      revokeNow();
+      tellHost({ type: "loggedOut" });
+    });
     listenToHost("configure", (data) => {
       options.value = { ...(!isEmbedded && options.peek()), ...data };
       resolve();

@@ -13,6 +13,7 @@
   const STORAGE_PREFIX = "antiphon.widget.";
   const TITLE_BADGE = /^\(\d+\) 💬 ?/;
   const FRAME_WAIT_MS = 5_000;
+  const LOGOUT_WAIT_MS = 1_000;
   const phone = matchMedia("(max-width: 480px), (max-height: 480px)");
   const frame = document.createElement("iframe");
   const events = new EventTarget();
@@ -177,6 +178,7 @@
       setUnread(count);
       sync();
     },
+    loggedOut: restart,
     event: ({ name, detail }) => emit(name, detail),
     sites({ urls }) {
       for (const url of urls) hosts.add(url);
@@ -208,7 +210,12 @@
     logout() {
       forget(Math.max(Date.now(), logoutMs + 1));
       withStorage("localStorage", (storage) => storage.setItem(LOGOUT_KEY, String(logoutMs)));
-      restart();
+      if (!isConnected) return restart();
+      // The frame tells the cluster before it is replaced, because the page may leave before a new one loads.
+      isConnected = false;
+      frame.style.display = "none";
+      post({ type: "logout" });
+      frameTimer = setTimeout(restart, LOGOUT_WAIT_MS);
     },
     on(name, listener) {
       events.addEventListener(name, listener);

@@ -21,13 +21,26 @@ export const session = signal(/** @type {Session | undefined} */ (undefined));
 /** True if the company's JWT is invalid or has expired. */
 export const isIdentityRefused = signal(false);
 
-/** @param {{identityJwt?: string, previousToken?: string}} proof @param {AbortSignal} signal */
+/** Where the logout token of this browser's signed-in customers is kept. Their own tokens are never stored. */
+const DEVICE_KEY = `widget.${account}.device.token`;
+
+/** @param {{identityJwt?: string, previousToken?: string, logoutToken?: string}} proof @param {AbortSignal} signal */
 function createToken(proof, signal, patienceMs = 20_000) {
   return connection.call(
     "AuthService/CreateVisitorToken",
     { account, ...proof },
     { anonymous: true, signal, patienceMs },
   );
+}
+
+/**
+ * Exchanges a JWT for a token, which one logout ends together with those of this browser's earlier pages.
+ * @param {string} identityJwt @param {AbortSignal} signal @param {number} [patienceMs]
+ */
+async function verify(identityJwt, signal, patienceMs) {
+  const created = await createToken({ identityJwt, ...load(DEVICE_KEY, {}) }, signal, patienceMs);
+  if (created.logoutToken) save(DEVICE_KEY, { logoutToken: created.logoutToken });
+  return created;
 }
 
 /** Returns a name that the server accepts: one line of at most 128 bytes. @param {string} name */
@@ -50,7 +63,7 @@ export class Session {
   /** @param {{name: string, displayName: string}} [verified] The customer that the company vouches for. Absent for an anonymous visitor. */
   constructor(verified, key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`) {
     this.#verified = verified;
-    this.#visitor = storedSignal(`${key}.token`, { token: "", renewMs: 0 });
+    this.#visitor = storedSignal(`${key}.token`, { token: "", logoutToken: "", renewMs: 0 });
     /** What the visitor entered in the pre-chat form. */
     this.entered = storedSignal(
       `${key}.profile`,
@@ -116,13 +129,13 @@ export class Session {
 
   async #renew() {
     const previousToken = this.#visitor.peek().token;
-    const { token } = await createToken({ previousToken }, this.#stop.signal).catch((error) => {
+    const { token, logoutToken } = await createToken({ previousToken }, this.#stop.signal).catch((error) => {
       if (!previousToken || !["UNAUTHENTICATED", "TOKEN_EXPIRED"].includes(error.reason)) throw error;
       return createToken({}, this.#stop.signal);
     });
     // Another tab may have been faster, and both must be the same customer.
     if (this.#visitor.peek().token !== previousToken) return;
-    this.#visitor.value = { token, renewMs: connection.now() + RENEWAL_MS };
+    this.#visitor.value = { token, logoutToken, renewMs: connection.now() + RENEWAL_MS };
   }
 
   async #recoverToken() {
@@ -140,7 +153,7 @@ export class Session {
   /** Replaces a token whose key was retired. This fails once the JWT has expired. */
   async #verifyAgain() {
     if (this.isResumed || !latestJwt) throw new Error("there is no JWT");
-    const { token } = await createToken({ identityJwt: latestJwt }, this.signal);
+    const { token } = await verify(latestJwt, this.signal);
     if (!this.signal.aborted) connection.token = token;
   }
 
@@ -196,7 +209,7 @@ export async function identify(identityJwt) {
   }
   isIdentityRefused.value = false;
   try {
-    const verified = identityJwt ? await createToken({ identityJwt }, signal, Infinity) : undefined;
+    const verified = identityJwt ? await verify(identityJwt, signal, Infinity) : undefined;
     if (signal.aborted) return;
     if (verified && !session.peek()?.isResumed) connection.token = verified.token;
     isIdentityRefused.value = false;
