@@ -10,6 +10,7 @@
 //! or scope fails the test until those files cover it.
 
 mod center;
+mod lost_access;
 mod script;
 mod stage;
 

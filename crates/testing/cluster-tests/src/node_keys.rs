@@ -6,23 +6,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::v1::{AddUserRequest, ResetPasswordRequest, SetSecretRequest, SignInRequest};
+use audit::v1::ListAuditEntriesRequest;
+use auth::v1::{
+    AddUserRequest, DisableUserRequest, EnableUserRequest, SetSecretRequest, SignInRequest,
+};
 use cluster_keys::v1::{
-    CreateJoinTokenRequest, GetKeyStatusRequest, RetireKeysRequest, RotateKeyRequest,
+    CreateJoinTokenRequest, GetKeyStatusRequest, ListJoinTokensRequest, RetireKeysRequest,
+    RevokeJoinTokenRequest, RotateKeyRequest,
 };
 use config::Config;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use keyring::Keyring;
 use platform::memory::ManualClock;
 use platform::{BoxConn, Env, Listener, Network, WallClock, memory};
-use proto_api::v1::Role;
+use proto_api::v1::{ErrorReason, Role};
 use proto_internal::raft::v1::DiscoverRequest;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::TimeProvider;
 use server::dev::{DevCluster, DevOptions, config};
 use server::{Node, run};
-use service_kit::{CONTROL_GROUP, SealedValue, Transaction};
+use service_kit::{CONTROL_GROUP, PasswordHistory, SealedValue, Transaction};
 use time_units::DAY_MS;
 use tls::GuestTls;
 use tokio_rustls::TlsConnector;
@@ -77,24 +81,21 @@ async fn assert_refused(env: &Env, config: Config, expected: &str) {
     assert!(error.to_string().contains(expected), "{error}");
 }
 
-/// Returns a join token for `sha` from an admin whose password has been reset since.
-async fn token_of_a_thief(client: &client::Client) -> String {
-    let name = "ann".to_owned();
-    let password = "violet tram window".to_owned();
-    let add = AddUserRequest {
-        name: name.clone(),
-        password: password.clone(),
+fn admin_named(name: &str) -> AddUserRequest {
+    AddUserRequest {
+        name: name.to_owned(),
+        password: "violet tram window".to_owned(),
         role: Role::Admin.into(),
         ..Default::default()
-    };
-    client.call(add).await.unwrap();
-    let sign_in = SignInRequest { name: name.clone(), password, ..Default::default() };
-    let thief = client.with_token(&client.call(sign_in).await.unwrap().token).unwrap();
-    let create = CreateJoinTokenRequest { site: "sha".to_owned(), ttl_ms: 0 };
-    let token = thief.call(create).await.unwrap().token;
-    let password = "amber ferry ladder".to_owned();
-    client.call(ResetPasswordRequest { name, password, ..Default::default() }).await.unwrap();
-    token
+    }
+}
+
+/// Adds the admin `ann`, and returns a client with her session.
+async fn new_admin(client: &client::Client) -> client::Client {
+    let add = admin_named("ann");
+    client.call(add.clone()).await.unwrap();
+    let sign_in = SignInRequest { name: add.name, password: add.password, ..Default::default() };
+    client.with_token(&client.call(sign_in).await.unwrap().token).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,12 +118,67 @@ async fn join_token_admits_one_node_at_its_site_until_it_expires() {
     {
         assert_refused(&env, newcomer(&dev, "refused", token), expected).await;
     }
-    let stolen = token_of_a_thief(&client).await;
-    assert_refused(&env, newcomer(&dev, "refused", &stolen), "was reset").await;
     let joined = start_and_wait_ready(&env, newcomer(&dev, "sha-n2", &token)).await.unwrap();
     assert_refused(&env, newcomer(&dev, "sha-n3", &token), "already used").await;
     assert_eq!(joined.control().latest().member_nodes().count(), 4);
     joined.kill().await;
+    dev.shutdown().await;
+}
+
+async fn open_tokens(client: &client::Client) -> Vec<String> {
+    let listed = client.call(ListJoinTokensRequest::default()).await.unwrap();
+    listed.tokens.into_iter().map(|token| token.token_id).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_join_tokens_are_listed_and_revoked_and_their_use_is_audited() {
+    let (env, dev) = cluster_with_tls(6).await;
+    let root = client_of(&env, &dev.api_addresses());
+    let ann = new_admin(&root).await;
+    let create = CreateJoinTokenRequest { site: "sha".to_owned(), ttl_ms: 0 };
+    let leaked = root.call(create.clone()).await.unwrap();
+    let used = ann.call(create).await.unwrap();
+    assert_eq!(open_tokens(&root).await.len(), 2);
+
+    let revoke = |id: &str| RevokeJoinTokenRequest { token_id: id.into(), ..Default::default() };
+    ann.call(revoke(&leaked.token_id)).await.unwrap();
+    assert_eq!(ann.call(revoke("7")).await.unwrap_err().reason, ErrorReason::NotFound);
+    assert_eq!(open_tokens(&root).await, [used.token_id.as_str()]);
+    assert_refused(&env, newcomer(&dev, "refused", &leaked.token), "revoked").await;
+
+    let joined = start_and_wait_ready(&env, newcomer(&dev, "sha-n2", &used.token)).await.unwrap();
+    assert_eq!(open_tokens(&root).await, [""; 0]);
+    let too_late = ann.call(revoke(&used.token_id)).await.unwrap_err();
+    assert!(too_late.to_string().contains("sha-n2 has already joined"), "{too_late}");
+
+    let find = async |node: &str| {
+        let filter = ListAuditEntriesRequest { target: node.to_owned(), ..Default::default() };
+        root.call(filter).await.unwrap().entries.pop()
+    };
+    let entry = until("the join is audited", async || find("sha-n2").await).await;
+    assert_eq!((&*entry.action, &*entry.principal), ("KeyService.JoinNode", "user:ann"));
+    until("the refused join is audited", async || find("refused").await).await;
+    joined.kill().await;
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_token_ends_with_a_removal_that_left_no_history_as_in_format_10() {
+    let (env, dev) = cluster_with_tls(7).await;
+    let root = client_of(&env, &dev.api_addresses());
+    let ann = new_admin(&root).await;
+    let create = CreateJoinTokenRequest { site: "sha".to_owned(), ttl_ms: 0 };
+    let token = ann.call(create).await.unwrap().token;
+    // The last enabled admin cannot be removed.
+    root.call(admin_named("bob")).await.unwrap();
+    root.call(DisableUserRequest { name: "ann".to_owned(), ..Default::default() }).await.unwrap();
+    let forget = Transaction::default().delete::<PasswordHistory>("ann").clone();
+    dev.nodes()[0].store().commit(CONTROL_GROUP, forget).await.unwrap();
+
+    assert_refused(&env, newcomer(&dev, "refused", &token), "was removed").await;
+    assert_eq!(open_tokens(&root).await, [""; 0]);
+    root.call(EnableUserRequest { name: "ann".to_owned(), ..Default::default() }).await.unwrap();
+    assert_refused(&env, newcomer(&dev, "refused", &token), "was removed").await;
     dev.shutdown().await;
 }
 

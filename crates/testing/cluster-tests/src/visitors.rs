@@ -1,6 +1,6 @@
 //! Tests in which visitors try to reach each other's conversations, or to store too much.
 
-use auth::v1::{CreateVisitorTokenRequest, SetSecretRequest};
+use auth::v1::{CreateVisitorTokenRequest, RevokeVisitorTokenRequest, SetSecretRequest};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use client::api::{
     CloseRequest, ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState,
@@ -91,6 +91,38 @@ async fn visitor_reaches_only_their_own_conversation_and_learns_no_queue_name() 
     evicted(&dev, &id).await;
     assert_not_found(&eve, &id).await;
     assert_eq!(texts(&ann, &id).await, ["hello", "bye"]);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn logout_ends_the_streams_and_reads_of_a_copied_token_at_every_site() {
+    let env = memory::env(135);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let addresses = dev.api_addresses();
+    let token = visitor_token(&env, &addresses, "web-us").await;
+    let at = |address: &String| anonymous_client_of(&env, std::slice::from_ref(address));
+    let copies = Vec::from_iter(addresses.iter().map(|site| at(site).with_token(&token).unwrap()));
+    let id = open(&copies[0]).await.unwrap();
+    let mut streams = Vec::new();
+    for copy in &copies {
+        let mut stream = copy.customer().stream_conversation(&id, 0);
+        read_until(&mut stream, "hello").await;
+        streams.push(stream);
+    }
+
+    at(&addresses[0]).call(RevokeVisitorTokenRequest { token }).await.unwrap();
+    for (copy, mut stream) in copies.iter().zip(streams) {
+        let ended = async {
+            loop {
+                if let ConversationEvent::Ended(error) = stream.next().await.unwrap() {
+                    return error;
+                }
+            }
+        };
+        let ended = timeout(WAIT, ended).await.expect("the stream ends");
+        let read = copy.customer().transcript(&id).await.unwrap_err();
+        assert_eq!([ended.reason, read.reason], [ErrorReason::Unauthenticated; 2]);
+    }
     dev.shutdown().await;
 }
 

@@ -131,7 +131,7 @@ impl Outcome {
 }
 
 pub(super) struct Center {
-    env: Env,
+    pub(super) env: Env,
     clock: ManualClock,
     pub(super) dev: DevCluster,
     pub(super) admin: Client,

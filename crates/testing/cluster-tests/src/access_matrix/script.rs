@@ -97,11 +97,15 @@ fn expand(text: &str) -> Vec<String> {
 /// The steps of each section.
 pub(super) type Script = BTreeMap<String, Vec<Step>>;
 
-/// Reads the files at run time, so that a change to them needs no build.
 pub(super) fn read_script() -> Script {
+    read_files(&FILES)
+}
+
+/// Reads the files at run time, so that a change to them needs no build.
+pub(super) fn read_files(files: &[&str]) -> Script {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/access_matrix");
     let mut script = Script::new();
-    for file in FILES {
+    for file in files {
         let text = std::fs::read_to_string(dir.join(file)).unwrap();
         let mut lines = text.lines().enumerate().peekable();
         let mut section = "";

@@ -99,7 +99,8 @@ impl Stage {
         variables.set("shop", center.start_server().await);
         variables.set("elsewhere", center.start_server().await);
         variables.set("tomorrow_ms", ManualClock::default().now_ms() + DAY_MS);
-        let log_name = format!("access-matrix-{}.log", std::process::id());
+        let test = std::thread::current().name().unwrap_or_default().replace(':', "-");
+        let log_name = format!("{test}-{}.log", std::process::id());
         let log_path = std::env::temp_dir().join(log_name);
         let log = File::create(&log_path).unwrap();
         Self {
