@@ -15,6 +15,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use crate::DiskStall;
+
 /// Whether `open` creates the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreateMode {
@@ -76,6 +78,13 @@ pub trait Disk: Send + Sync + 'static {
     /// network share. Returns `None` if this disk has no threads.
     fn with_own_thread(&self) -> io::Result<Option<Arc<dyn Disk>>> {
         Ok(None)
+    }
+
+    /// Returns the oldest operation that has run for [`crate::DISK_STALL_AFTER`], if there is one.
+    /// This never waits for the disk. A disk [with its own thread](Self::with_own_thread) reports only
+    /// its own operations.
+    fn stall(&self) -> Option<DiskStall> {
+        None
     }
 
     /// Creates `dir` and any missing parents. They are durable when this returns.

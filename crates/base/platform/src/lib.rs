@@ -12,6 +12,7 @@ mod clock;
 mod compute;
 pub mod day;
 mod disk;
+mod disk_stall;
 mod executor;
 pub mod index;
 mod lock;
@@ -42,6 +43,7 @@ pub use disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
     OpenFileOptions, written_len,
 };
+pub use disk_stall::{DISK_STALL_AFTER, DiskStall, unless_stalled};
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use lock::YieldingRwLock;
 pub use memory_budget::MemoryBudget;

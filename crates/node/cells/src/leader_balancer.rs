@@ -117,8 +117,14 @@ impl LeaderBalancer {
         home: Option<SiteId>,
         group: &RunningGroup,
     ) -> Option<LeaderTransferAdvice> {
-        let pick_target =
-            |near: &[NodeId]| recommended_transfer(state, self.node, home.as_ref(), near);
+        let is_disk_stalled = self.cells.shared.deps.env.disk.stall().is_some();
+        let pick_target = |near: &[NodeId]| {
+            if is_disk_stalled {
+                next_leader(state, home.as_ref(), near).map(LeaderTransferAdvice::Immediate)
+            } else {
+                recommended_transfer(state, self.node, home.as_ref(), near)
+            }
+        };
         let voters = group.status().voters.into_iter().map(NodeId);
         let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
 

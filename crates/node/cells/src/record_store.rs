@@ -45,9 +45,11 @@ impl ClusterRecords {
         if matches!(query, Query::Revision | Query::Changes { .. }) {
             return Ok(records.query(&query));
         }
-        let pool = &self.cells.shared.deps.env.disk_reads;
-        let result = ports::read_records(pool, records, move |records| records.query(&query));
-        result.await.map_err(records_unreadable)
+        let env = &self.cells.shared.deps.env;
+        let reading =
+            ports::read_records(&env.disk_reads, records, move |records| records.query(&query));
+        let result = platform::unless_stalled(&*env.disk, reading).await;
+        result.map_err(records_unreadable)?.map_err(records_unreadable)
     }
 }
 

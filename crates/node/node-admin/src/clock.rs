@@ -22,8 +22,12 @@ use tokio::time::{Instant, sleep};
 use self::timeline::{Reading, Saved, SuspectJump, Timeline};
 
 const FILE: &str = "clock";
-/// How often the last known time is written to disk.
-const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the last known time is written to disk. On an idle node, this is the write that finds a
+/// hung disk, which must take less than 30 s.
+const SAVE_INTERVAL: Duration = Duration::from_secs(7);
+const _: () = assert!(
+    SAVE_INTERVAL.as_secs() + REPORT_INTERVAL.as_secs() + platform::DISK_STALL_AFTER.as_secs() < 30
+);
 /// How often the node checks whether a hold has begun or ended.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The latest time that a clock can show, so that sums and differences cannot overflow.

@@ -297,7 +297,7 @@ pub fn disks_full() -> Refusal {
 }
 
 /// Returns a refusal, with a retry hint, for records that this node's disk cannot read.
-pub fn records_unreadable(error: records::ReadError) -> Refusal {
+pub fn records_unreadable(error: impl std::fmt::Display) -> Refusal {
     let message = format!("{error}; retry after a short delay");
     refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
 }
@@ -401,6 +401,13 @@ pub fn cell_abandoned(name: &str) -> Refusal {
     let message =
         format!("this conversation is permanently lost because its cell, {name}, was abandoned");
     refusal(ErrorReason::ConversationLost, message)
+}
+
+/// Builds the refusal of a node that cannot judge a credential, because its replica of the control
+/// group is out of date. Clients repeat the request at another node.
+pub fn control_behind() -> Refusal {
+    let message = "this node has missed changes to users and keys; use another node";
+    refusal(ErrorReason::ClusterForming, message).retry(limits::RETRY_FORMING_MS)
 }
 
 /// Builds the refusal for a Raft group that does not exist yet. The request was definitely not

@@ -21,6 +21,7 @@ use crate::disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskSpace, OpenFileOptions,
     with_path_context,
 };
+use crate::disk_stall::{DiskStall, RunningOperations};
 
 /// An in-memory disk for tests, the simulation and `dev` without a data directory. Clones share the
 /// same contents.
@@ -30,6 +31,8 @@ pub struct MemoryDisk {
     /// Identifies the run of the simulated process that owns this handle. The next simulated crash
     /// invalidates the handle.
     incarnation: u64,
+    /// The delayed syncs of that run.
+    running: RunningOperations,
 }
 
 #[derive(Default)]
@@ -72,7 +75,7 @@ impl MemoryDisk {
         let mut state = self.state.lock();
         state.crash(unsynced);
         state.incarnation += 1;
-        Self { state: self.state.clone(), incarnation: state.incarnation }
+        Self { state: self.state.clone(), incarnation: state.incarnation, ..Self::default() }
     }
 
     /// Returns an independent disk with this disk's current files, all of them synced, like a volume
@@ -87,7 +90,7 @@ impl MemoryDisk {
                 .push(FileState { bytes: state.files[*file].bytes.clone(), writes: Vec::new() });
         }
         copy.durable_names = copy.names.clone();
-        Self { state: Arc::new(Mutex::new(copy)), incarnation: 0 }
+        Self { state: Arc::new(Mutex::new(copy)), ..Self::default() }
     }
 
     /// Corrupts a file by XORing the bytes at `offset` with `mask`. The change is immediately
@@ -311,6 +314,10 @@ impl State {
 
 #[async_trait]
 impl Disk for MemoryDisk {
+    fn stall(&self) -> Option<DiskStall> {
+        self.running.stall()
+    }
+
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         // Directories are not modeled. They exist only as part of file paths.
         self.run_operation("create the directory", dir, |_| Ok(()))
@@ -422,6 +429,7 @@ impl MemoryFile {
     async fn sync_delay(&self) {
         let delay = self.disk.state.lock().faults.sync_delay;
         if !delay.is_zero() {
+            let _running = self.disk.running.start("sync", &Arc::from(&*self.path));
             tokio::time::sleep(delay).await;
         }
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::MemoryDisk;
-use crate::{Disk, DiskFile, DiskLock, OpenFileOptions};
+use crate::{Disk, DiskFile, DiskLock, DiskStall, OpenFileOptions};
 
 /// The directory under which files are kept in memory.
 pub const MEMORY_ROOT: &str = "/memory";
@@ -31,6 +31,10 @@ impl OverlayDisk {
 
 #[async_trait::async_trait]
 impl Disk for OverlayDisk {
+    fn stall(&self) -> Option<DiskStall> {
+        self.host.stall()
+    }
+
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.disk_of(dir).create_dir_all(dir).await
     }

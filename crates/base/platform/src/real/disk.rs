@@ -9,7 +9,7 @@
 use std::fs::{self, File, FileType, OpenOptions, TryLockError};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -26,6 +26,7 @@ use crate::disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
     OpenFileOptions, with_path_context,
 };
+use crate::disk_stall::{DiskStall, RunningOperations};
 
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
 /// this takes 256 concurrent callers. Further callers wait.
@@ -114,6 +115,7 @@ pub struct RealDisk {
     /// The number of times that one of `parallel` has been chosen.
     parallel_turns: AtomicUsize,
     shortage_log_throttle: Throttle,
+    running: RunningOperations,
 }
 
 impl RealDisk {
@@ -126,12 +128,28 @@ impl RealDisk {
             parallel: parallel.collect::<io::Result<_>>()?,
             parallel_turns: AtomicUsize::new(0),
             shortage_log_throttle: Throttle::default(),
+            running: RunningOperations::default(),
         })
     }
 
     /// Returns each of the parallel threads in turn.
     fn next_parallel(&self) -> &Worker {
         &self.parallel[self.parallel_turns.fetch_add(1, Ordering::Relaxed) % PARALLEL_THREADS]
+    }
+
+    /// Returns a job that counts as a running operation while a thread executes it.
+    fn watched<T, F: FnOnce(&Path) -> T>(
+        &self,
+        operation: &'static str,
+        path: &Path,
+        job: F,
+    ) -> impl FnOnce() -> T + use<T, F> {
+        let running = self.running.clone();
+        let path: Arc<Path> = Arc::from(path);
+        move || {
+            let _running = running.start(operation, &path);
+            job(&path)
+        }
     }
 
     /// Runs `job` on the bulk thread, and again for as long as it fails because of a resource
@@ -143,8 +161,7 @@ impl RealDisk {
         job: impl FnOnce(&Path) -> io::Result<T> + Clone + Send + 'static,
     ) -> io::Result<T> {
         loop {
-            let (attempt, target) = (job.clone(), path.to_owned());
-            let error = match self.bulk.run(move || attempt(&target)).await {
+            let error = match self.bulk.run(self.watched(operation, path, job.clone())).await {
                 Err(error) if is_shortage(&error) => with_path_context(error, operation, path),
                 done => return done.map_err(|error| with_path_context(error, operation, path)),
             };
@@ -166,7 +183,12 @@ impl Disk for RealDisk {
             parallel: vec![worker; PARALLEL_THREADS],
             parallel_turns: AtomicUsize::new(0),
             shortage_log_throttle: Throttle::default(),
+            running: RunningOperations::default(),
         })))
+    }
+
+    fn stall(&self) -> Option<DiskStall> {
+        self.running.stall()
     }
 
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -198,7 +220,8 @@ impl Disk for RealDisk {
         let file = Arc::new(OpenFile {
             file: Some(file),
             closer: self.bulk.clone(),
-            path: path.to_owned(),
+            path: Arc::from(path),
+            running: self.running.clone(),
             trailer_error: Mutex::new(None),
         });
         Ok(Arc::new(RealFile { file, worker }))
@@ -234,7 +257,8 @@ impl Disk for RealDisk {
         let operation = "sync the directory";
         // Only opening the directory is retried. It also orders the sync after earlier renames.
         let opened = self.run(operation, dir, |dir| File::open(dir)).await?;
-        let synced = self.next_parallel().run(move || opened.sync_all()).await;
+        let sync = self.watched(operation, dir, move |_| opened.sync_all());
+        let synced = self.next_parallel().run(sync).await;
         synced.map_err(|error| with_path_context(error, operation, dir))
     }
 
@@ -291,7 +315,8 @@ struct OpenFile {
     file: Option<File>,
     /// The thread that closes the file.
     closer: Worker,
-    path: PathBuf,
+    path: Arc<Path>,
+    running: RunningOperations,
     /// An error from writing a commit's trailer (the bytes written after its sync). No caller
     /// awaits that write, so the next operation returns the error.
     trailer_error: Mutex<Option<io::Error>>,
@@ -302,8 +327,13 @@ impl Drop for OpenFile {
     /// snapshot. That would delay the heartbeats of the Raft thread that releases the snapshot.
     fn drop(&mut self) {
         let file = self.file.take();
+        let (running, path) = (self.running.clone(), self.path.clone());
+        let close = move || {
+            let _running = running.start("close", &path);
+            drop(file);
+        };
         // If the queue is full, the rejected job closes the file on this thread.
-        drop(self.closer.jobs.try_send(Box::new(move || drop(file))));
+        drop(self.closer.jobs.try_send(Box::new(close)));
     }
 }
 
@@ -336,10 +366,12 @@ impl OpenFile {
         if let Some(error) = self.trailer_error.lock().take() {
             return Err(with_path_context(error, "write", &self.path));
         }
+        let _running = self.running.start(operation, &self.path);
         job(self.file()?).map_err(|error| with_path_context(error, operation, &self.path))
     }
 
     fn write_trailer(&self, offset: u64, trailer: &Bytes) {
+        let _running = self.running.start("write", &self.path);
         let written = self.file().and_then(|it| write_all_at(it, trailer, offset));
         if let Err(error) = written {
             *self.trailer_error.lock() = Some(error);
@@ -436,6 +468,10 @@ fn read_into(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Barrier;
+
+    use tokio::sync::Notify;
+
     use super::*;
 
     #[tokio::test]
@@ -463,6 +499,33 @@ mod tests {
         assert!(disk.bulk.jobs.send(block).await.is_ok());
         other.create_dir_all(&dir.path().join("backups")).await.unwrap();
         drop(release);
+    }
+
+    #[tokio::test]
+    async fn hung_operation_is_a_stall_after_its_caller_has_given_up() {
+        let disk = RealDisk::start().unwrap();
+        let other = disk.with_own_thread().unwrap().unwrap();
+        let (has_started, release) = (Arc::new(Notify::new()), Arc::new(Barrier::new(2)));
+        let (started, released) = (has_started.clone(), release.clone());
+        let hang = move |_: &Path| {
+            started.notify_one();
+            released.wait();
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            _ = disk.run("rename", Path::new("file"), hang) => panic!("the operation hangs"),
+            () = has_started.notified() => {}
+        }
+
+        tokio::time::pause();
+        tokio::time::advance(2 * crate::DISK_STALL_AFTER).await;
+        assert!(disk.stall().unwrap().to_string().ends_with("to rename file"));
+        assert_eq!(other.stall(), None);
+
+        release.wait();
+        disk.bulk.run(|| Ok(())).await.unwrap();
+        assert_eq!(disk.stall(), None);
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use platform::unless_stalled;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, message_malformed, refusal};
@@ -235,7 +236,8 @@ impl Attachments {
     pub(crate) async fn fetch(&self, file: &File) -> Result<Bytes, Refusal> {
         let env = &self.context.env;
         // After a restore, the files are on one node until a sweep has corrected their records.
-        if let Ok(bytes) = self.local.read(&file.blob, &file.sha256).await {
+        let reading = self.local.read(&file.blob, &file.sha256);
+        if let Ok(Ok(bytes)) = unless_stalled(&*env.disk, reading).await {
             return Ok(bytes);
         }
         let mut failure = unavailable("no copy of the file is reachable");
@@ -322,7 +324,13 @@ impl Attachments {
         Ok(Blobs::decode(response).map_err(|_| message_malformed())?.names.into_iter().collect())
     }
 
+    /// Runs an operation on this node. If its disk hangs, the caller can turn to another node.
     async fn execute(&self, operation: Operation) -> Result<Bytes, Refusal> {
+        let result = unless_stalled(&*self.context.env.disk, self.perform(operation)).await;
+        result.map_err(|error| disk_refusal(&error))?
+    }
+
+    async fn perform(&self, operation: Operation) -> Result<Bytes, Refusal> {
         let result = match operation {
             Operation::Write(chunk) => self.local.write(chunk).await.map(|()| Bytes::new()),
             Operation::Read(chunk) => self.local.read_chunk(&chunk).await,
