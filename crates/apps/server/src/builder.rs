@@ -301,6 +301,7 @@ fn services(
         wal: storage.wal.clone(),
         guard: storage.guard.clone(),
         observations: PeerObservations::default(),
+        control_lag: status::ControlLag::default(),
         clock: deps.clock.clone(),
         stalls: status::Stalls::default(),
         problems: ports::Problems::default(),
@@ -585,9 +586,10 @@ async fn serve_clients(
     let health = Health::new().await;
     let connections = connection_limits(config, env.usage.memory_max_bytes()).connections;
     let age = Duration::from_secs(config.limits.connection_age_s);
+    let access = access_control(config, env, services, features);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: client_routes(config, env, &edge, &methods, &health, features),
+        routes: client_routes(config, &edge, &methods, &health, features, access),
         executor: env.edge.clone(),
     });
     let bounds =
@@ -606,16 +608,15 @@ async fn serve_clients(
 /// Returns the routes of the API port: the RPCs, the web pages and the services' own routes.
 fn client_routes(
     config: &Config,
-    env: &Env,
     edge: &Edge,
     methods: &MethodTable,
     health: &Health,
     features: &Services,
+    access: AccessControl,
 ) -> Routes {
     let console = features.console.clone();
     let origins: api::OriginPolicy =
         Arc::new(move |origin, host| console.check_origin(origin, host));
-    let access = access_control(config, env, features);
     let rpcs = api::routes(edge, methods, health, origins.clone(), access);
     let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
     for routes in &features.routes {
@@ -635,9 +636,16 @@ fn console_node(build: BuildContext<'_>) -> web_console::LocalNode {
     }
 }
 
-fn access_control(config: &Config, env: &Env, features: &Services) -> AccessControl {
+fn access_control(
+    config: &Config,
+    env: &Env,
+    services: &NodeServices,
+    features: &Services,
+) -> AccessControl {
     AccessControl {
         authenticator: features.authenticator.clone(),
+        control_barrier: services.scoped_client.clone(),
+        is_control_behind: services.node_status.control_lag.subscribe(),
         rate_limits: config.rate_limit.clone(),
         anonymous: config.anonymous.clone(),
         trusted_proxies: config.proxy.trusted_networks(),
@@ -750,8 +758,9 @@ pub(crate) async fn build_node(
         live: deps.live,
         address_service: features.addresses,
     });
-    let NodeServices { proposer, control_sync, .. } = inner;
-    spawn_tasks(config, &running, control, clients.aggregator, proposer, control_sync, &advertised);
+    let NodeServices { proposer, control_sync, scoped_client, node_status, .. } = inner;
+    spawn_readiness(&running, &node_status, control_sync, scoped_client);
+    spawn_tasks(config, &running, control, clients.aggregator, proposer, &advertised);
     Ok(running)
 }
 
@@ -762,7 +771,6 @@ fn spawn_tasks(
     control: ControlPlane,
     aggregator: Arc<StatusAggregator>,
     proposer: Proposer,
-    control_sync: ControlSync,
     advertised: &AdvertisedAddresses,
 ) {
     let env = &running.services.env;
@@ -784,14 +792,13 @@ fn spawn_tasks(
         memo: ReconcilerState::default(),
     };
     let token = running.stop.token().clone();
-    let observations = node_status.observations.clone();
-    let watching = aggregator.watch_peers(observations.clone(), token.clone());
+    let watching = aggregator.watch_peers(node_status.observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
     spawn_conflict_watcher(config, env, running, node_status.guard.clone());
     crate::replica_repair::spawn(env, running);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
-    spawn_control_watchers(env, running, control, advertised, control_sync, observations);
+    spawn_control_watchers(env, running, control, advertised);
 }
 
 /// Spawns the tasks that save the time, detect stalls, and apply the cluster's timing profile.
@@ -890,12 +897,9 @@ fn spawn_control_watchers(
     running: &Arc<RunningNode>,
     control: ControlPlane,
     advertised: &AdvertisedAddresses,
-    control_sync: ControlSync,
-    observations: PeerObservations,
 ) {
     let forwarder = running.forwarder.clone();
     let (local_id, stop) = (running.identity.node_id, running.stop.token());
-    let quorum_probe = control.quorum_probe(&running.cells);
     let addresses = watcher::sync_peer_addresses(
         control.state.clone(),
         local_id,
@@ -930,6 +934,16 @@ fn spawn_control_watchers(
     let drain_watcher =
         drain::watch_operator_drains(running.clone(), control.state.clone(), stop.clone());
     env.edge.spawn("drain watcher", drain_watcher).detach();
+}
+
+/// Spawns the task that publishes the node's readiness and liveness.
+fn spawn_readiness(
+    running: &RunningNode,
+    node_status: &NodeStatus,
+    control_sync: ControlSync,
+    reads: Arc<ScopedClient>,
+) {
+    let env = &node_status.env;
     let readiness = ReadinessMonitor {
         timer_clock: env.timer_clock.clone(),
         identity: running.identity.clone(),
@@ -939,12 +953,15 @@ fn spawn_control_watchers(
         group: running.control.clone(),
         cells: running.cells.clone(),
         wal: running.wal.clone(),
-        quorum_probe,
-        control: control.state,
+        quorum_probe: QuorumProbe::new(running.control.clone(), running.cells.clone()),
+        control: node_status.control.clone(),
         control_sync,
-        observations,
+        control_lag: node_status.control_lag.clone(),
+        reads,
+        disk: env.disk.clone(),
+        problems: node_status.problems.clone(),
     };
-    env.edge.spawn("readiness", readiness.run(stop.clone())).detach();
+    env.edge.spawn("readiness", readiness.run(running.stop.token().clone())).detach();
 }
 
 /// Logs the connection limits and applies reloaded ones to the API server until `stop` is canceled.

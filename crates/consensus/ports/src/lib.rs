@@ -11,6 +11,7 @@
 
 mod archive;
 mod causes;
+mod control_writes;
 mod forward;
 mod group;
 mod hook;
@@ -25,6 +26,7 @@ pub use archive::{
     ArchiveQuery, NoArchive,
 };
 pub use causes::{Causes, Effect};
+pub use control_writes::{ControlBarrier, Reauthorization};
 pub use forward::{
     CallResult, ClientStream, ClusterAdmin, ClusterInfo, Dispatcher, LeaderClient, NodeAdmin,
     OpenedStream, RequestStream, ResponseStream, StreamRequest, StreamResponse, TracedRequest,

@@ -9,6 +9,7 @@
 //!   replica of the control group are fresh. The latter bounds the delay of a revocation.
 //! - Nothing is written in a scope with [`ReadMode::Replica`].
 //! - What a leader decides without a barrier commits only in the term in which it read.
+//! - A caller's write reaches the control group only after a barrier and their [`Reauthorization`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,15 +19,21 @@ use control_state::{CONTROL_GROUP, ControlStateWatch};
 use futures::future::join_all;
 use mutants::mutant;
 use parking_lot::Mutex;
-use ports::{CallResult, LeaderClient, OpenedStream, ReadMode, Scope, catch_up};
-use proto_api::rpc::Rpc as _;
+use ports::{
+    CallResult, ControlBarrier, LeaderClient, OpenedStream, ReadMode, Reauthorization, Scope,
+    catch_up,
+};
+use proto_api::rpc::{Rpc as _, decode_response};
 use proto_api::v1::{
     AgentServiceSendIndicatorRequest, ErrorReason, GetConversationRequest, HeartbeatRequest,
     ListConversationsRequest, Refusal, SearchArchiveRequest, SendIndicatorRequest,
     SupervisorServiceGetTranscriptRequest,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
+use proto_internal::store::v1::CommitTxnRequest;
 use records::{Query, Records};
+use requests::errors::{RefusalExt as _, control_behind, refusal};
+use requests::limits;
 use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -40,6 +47,8 @@ pub const FRESH_FOR: Duration = Duration::from_secs(30);
 const REFRESH_AFTER: Duration = Duration::from_secs(10);
 /// How long a background barrier may take, and the pause before the next ones.
 const REFRESH_WAIT: Duration = Duration::from_secs(2);
+/// The pause while no cell works, which is short because the node is not ready meanwhile.
+const RECOVERY_PAUSE: Duration = Duration::from_millis(100);
 /// The engine's reads that need only replicated state.
 const REPLICA_METHODS: [&str; 4] = [
     GetConversationRequest::PATH,
@@ -111,7 +120,7 @@ impl Replica {
     }
 }
 
-/// A barrier that a replica has applied.
+/// A barrier that has passed. If this node had a replica of the group, that has applied it.
 #[derive(Clone, Copy)]
 struct Barrier {
     started: Instant,
@@ -152,14 +161,40 @@ impl ScopedClient {
         register(registry, &self.writes);
     }
 
-    /// Takes barriers for the local replicas, forever.
+    /// Returns true if a barrier of some cell has passed within [`FRESH_FOR`], which proves that
+    /// requests through this node reach a leader with a quorum.
+    pub fn has_working_cell(&self) -> bool {
+        self.usable_cells().into_iter().any(|cell| self.has_passed_within(cell, FRESH_FOR))
+    }
+
+    /// Returns the cells that this node serves from a sound replica, or only by forwarding.
+    fn usable_cells(&self) -> Vec<u32> {
+        let control = self.control.latest();
+        let usable = control.cells.iter().filter(|(id, cell)| {
+            if self.is_remote(id.0) { cell.running } else { self.replica(id.0).is_some() }
+        });
+        usable.map(|(id, _)| id.0).collect()
+    }
+
+    fn is_remote(&self, group: u32) -> bool {
+        group != CONTROL_GROUP && self.cells.serving_replica(CellId(group)).is_none()
+    }
+
+    /// Takes barriers of every group, forever.
     async fn keep_fresh(self: Arc<Self>) {
         loop {
-            let cells = self.cells.serving_replicas().into_iter().map(|cell| cell.id.0);
-            let groups = cells.chain([CONTROL_GROUP]);
-            let due = groups.filter(|group| !self.has_barrier_within(*group, REFRESH_AFTER));
+            let groups = self.usable_cells().into_iter().chain([CONTROL_GROUP]);
+            let due = groups.filter(|group| self.needs_refresh(*group));
             join_all(due.map(|group| timeout(REFRESH_WAIT, self.refresh(group)))).await;
-            sleep(REFRESH_WAIT).await;
+            sleep(if self.has_working_cell() { REFRESH_WAIT } else { RECOVERY_PAUSE }).await;
+        }
+    }
+
+    fn needs_refresh(&self, group: u32) -> bool {
+        if self.is_remote(group) {
+            !self.has_passed_within(group, REFRESH_AFTER)
+        } else {
+            !self.has_barrier_within(group, REFRESH_AFTER)
         }
     }
 
@@ -167,15 +202,27 @@ impl ScopedClient {
     /// lags.
     async fn refresh(&self, group: u32) -> Option<()> {
         let started = Instant::now();
-        let scope = Scope::background("freshness");
-        scope.run(self.barrier(group, 0)).await.ok()?;
-        let position = scope.seen_of(group);
-        let mut positions = self.replica(group)?.positions();
-        positions.wait_for(|reached| *reached >= position).await.ok()?;
+        let position = self.confirmed_position("freshness", group).await.ok()?;
+        if !self.is_remote(group) {
+            let mut positions = self.replica(group)?.positions();
+            positions.wait_for(|reached| *reached >= position).await.ok()?;
+        }
         self.barriers.lock().insert(group, Barrier { started, position });
         Some(())
     }
 
+    /// Takes a barrier, and returns a position that includes every acknowledged write.
+    async fn confirmed_position(&self, cause: &'static str, group: u32) -> Result<u64, Refusal> {
+        let scope = Scope::background(cause);
+        scope.run(self.barrier(group, 0)).await?;
+        Ok(scope.seen_of(group))
+    }
+
+    fn has_passed_within(&self, group: u32, age: Duration) -> bool {
+        self.barriers.lock().get(&group).is_some_and(|barrier| barrier.started.elapsed() < age)
+    }
+
+    /// Returns true if the local replica has applied a barrier that is younger than `age`.
     fn has_barrier_within(&self, group: u32, age: Duration) -> bool {
         let Some(barrier) = self.barriers.lock().get(&group).copied() else {
             return false;
@@ -341,10 +388,55 @@ impl ScopedClient {
     }
 
     async fn send_write(&self, cause: &str, call: ForwardCall) -> CallResult {
+        let caller = Reauthorization::pending().filter(|_| call.group == CONTROL_GROUP);
+        if let Some(caller) = &caller {
+            if !self.apply_control_barrier(limits::UNARY_DEADLINE).await? {
+                return Err(control_behind());
+            }
+            caller.check()?;
+        }
+
         if !call.is_for_service() && !UNLOGGED_METHODS.contains(&&*call.method) {
             self.writes.with_label_values(&[cause]).inc();
         }
-        self.leaders.call(call).await
+        let is_transaction = call.method == CommitTxnRequest::PATH;
+        let result = self.leaders.call(call).await;
+
+        // A transaction may have conflicted with the caller's own removal, so its next attempt is
+        // checked again.
+        if let Some(caller) = caller
+            && may_be_applied(&result, is_transaction)
+        {
+            caller.settle();
+        }
+        result
+    }
+}
+
+/// Returns false if the result of a write shows that it has changed nothing.
+fn may_be_applied(result: &CallResult, is_transaction: bool) -> bool {
+    match result {
+        Err(refused) => refused.reason() == ErrorReason::OutcomeUnknown,
+        Ok(_) if is_transaction => {
+            let outcome = decode_response(result.clone()).map(codec::records::txn_result);
+            !matches!(outcome, Ok(Ok(Err(_))))
+        }
+        Ok(_) => true,
+    }
+}
+
+#[async_trait::async_trait]
+impl ControlBarrier for ScopedClient {
+    async fn apply_control_barrier(&self, leader_wait: Duration) -> Result<bool, Refusal> {
+        let confirmed = self.confirmed_position("authorization", CONTROL_GROUP);
+        let position = timeout(leader_wait, confirmed).await.map_err(|_| {
+            let message = "the control group's leader did not respond; retry the request";
+            refusal(ErrorReason::QuorumLost, message).retry(limits::RETRY_QUORUM_MS)
+        })??;
+
+        let mut revisions = self.control.record_revisions();
+        let reached = async { revisions.wait_for(|reached| *reached >= position).await.is_ok() };
+        Ok(timeout(REFRESH_WAIT, reached).await.unwrap_or(false))
     }
 }
 

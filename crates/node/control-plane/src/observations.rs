@@ -1,4 +1,4 @@
-//! This node's latest measurements of its peers: clock offsets, round-trip times and log progress.
+//! This node's latest measurements of its peers: clock offsets and round-trip times.
 //!
 //! The `status` crate takes the measurements. The control leader uses them to place voters.
 
@@ -27,16 +27,9 @@ pub struct PeerProbeResult {
     pub site_rtts_ms: SiteRtts,
     /// The round-trip times from each other site, as measured by one of its nodes.
     pub remote_site_rtts: BTreeMap<SiteId, SiteRtts>,
-    /// The highest control group index that any peer has applied.
-    pub control_applied: u64,
 }
 
 impl PeerObservations {
-    /// Returns the highest control group index that any peer has applied.
-    pub fn control_applied(&self) -> u64 {
-        self.0.lock().control_applied
-    }
-
     /// Replaces the measurements with those of a newer round.
     pub fn set(&self, probe: PeerProbeResult) {
         *self.0.lock() = probe;

@@ -287,6 +287,9 @@ impl StatusAggregator {
                 reports.values().map(|report| report.clock_offset_ms).collect();
             offsets.sort_unstable();
             self.compare_clocks(&reports);
+            if let Some(index) = reports.values().map(PeerReport::control_applied).max() {
+                self.node_status.control_lag.announce(index);
+            }
             let profile = self.node_status.group.profile();
             let skew = detector.check(&offsets);
             if let ClockSkew::NewlySkewed(problem) = &skew {
@@ -311,11 +314,6 @@ impl StatusAggregator {
                 clock_ahead_ms: local_clock_offset(&offsets),
                 site_rtts_ms: rtts.site_rtts_ms(),
                 remote_site_rtts: reports.values().filter_map(PeerReport::site_rtts_ms).collect(),
-                control_applied: reports
-                    .values()
-                    .map(PeerReport::control_applied)
-                    .max()
-                    .unwrap_or(0),
             });
         }
     }

@@ -10,6 +10,7 @@
 
 mod aggregator;
 pub mod cluster;
+mod control_lag;
 mod copies;
 mod copying;
 mod decommission;
@@ -63,6 +64,7 @@ use types::ids::{CellId, LogIndex, NodeId};
 use verify::live::LocalVerification;
 
 pub use aggregator::StatusAggregator;
+pub use control_lag::ControlLag;
 pub use rtt::timing_profiles;
 pub use stalls::Stalls;
 
@@ -95,6 +97,8 @@ pub struct NodeStatus {
     pub guard: RollbackGuard,
     /// The latest clock and latency measurements, and the warnings derived from them.
     pub observations: PeerObservations,
+    /// Whether the control replica is behind those of the peers.
+    pub control_lag: ControlLag,
     /// The node's time, which is corrected whenever the peers' clocks are read.
     pub clock: Arc<ClusterClock>,
     /// The times that this node's consensus threads did not run.
@@ -193,7 +197,8 @@ impl NodeStatusSource for NodeStatus {
     }
 
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse> {
-        let is_healthy = *self.wal.health().borrow() == WalHealth::Healthy;
+        let is_healthy =
+            *self.wal.health().borrow() == WalHealth::Healthy && self.env.disk.stall().is_none();
         is_healthy.then(|| WatchDrillResponse {
             connected_nodes: self.forwarder.direct_peers(),
             ended_by: self.drills.ended_by(site, ran).unwrap_or_default(),
@@ -213,8 +218,9 @@ impl NodeStatus {
 
     /// Returns the names of the groups whose local replica cannot use its files.
     fn stalled(&self) -> Vec<String> {
+        let is_disk_stalled = self.env.disk.stall().is_some();
         let is_stalled = |group: &raft::RunningGroup| {
-            group.is_blocked_on_disk() || group.fatal_error().is_some()
+            is_disk_stalled || group.is_blocked_on_disk() || group.fatal_error().is_some()
         };
         let control = is_stalled(&self.group).then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();

@@ -128,7 +128,8 @@ const PROBLEM: MetricDesc = MetricDesc {
     name: "antiphon_problem",
     kind: MetricKind::Gauge,
     help: "1 while one of the node's background checks reports a problem to the status, otherwise \
-     absent. The topics include restart, next backup, purge space and purge progress.",
+     absent. The topics include hung disk, control behind, restart, next backup, purge space and \
+     purge progress.",
     labels: &["topic"],
 };
 const QUOTA_USED: MetricDesc = MetricDesc {

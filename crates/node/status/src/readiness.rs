@@ -1,22 +1,24 @@
 //! Readiness: whether the node should receive client traffic, and if not, why.
 //!
-//! Readiness is published on every change, from the first leader election until shutdown. A
-//! starting node is not ready until its replicas have caught up, because a rolling restart stops the
-//! next node as soon as this one is ready. A ready node stays ready through an election, through the
-//! failure of one cell while others work, and through the loss of the control group while cells
-//! work. The admin HTTP port and `Health` expose the result, and the `server` crate handles
-//! shutdown.
+//! Ready means that work succeeds: a barrier of some cell has passed within 30 s. Heartbeats never
+//! make a node ready. A ready node thus stays ready through an election, through the failure of one
+//! cell while others work, and through the loss of the control group while cells work.
+//!
+//! A starting node also waits until its replicas have caught up, because a rolling restart stops the
+//! next node as soon as this one is ready. The admin HTTP port and `Health` expose the result, and
+//! the `server` crate handles shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cells::CellHost;
 use cells::quorum_probe::QuorumProbe;
+use cells::reads::ScopedClient;
 use cells::shard_map::ControlSync;
-use control_plane::observations::PeerObservations;
 use control_state::{CONTROL_NAME, ControlMachine, ControlStateWatch};
 use listener::Health;
-use ports::{Group, Halt, StateMachine};
+use platform::Disk;
+use ports::{Group, Problems, StateMachine};
 use raft::GroupHandle;
 use storage::{NodeIdentity, Wal};
 use telemetry::http_admin;
@@ -27,11 +29,12 @@ use topology::ControlState;
 use topology::placement::VOTING_SITES_MIN;
 use types::ids::NodeId;
 
+use crate::ControlLag;
 use crate::cluster::ClusterView;
 
-/// Polling interval while waiting for the first leader.
+/// Polling interval while waiting for the first barrier.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Polling interval after the first leader has been elected.
+/// Polling interval after the first barrier has passed.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Delay before a starting node logs what it is waiting for. Sites that start together have found
 /// each other by then.
@@ -43,10 +46,11 @@ const SHUTTING_DOWN: &str = "the node is shutting down";
 
 /// The problem reported by a node that started while the control group had no quorum.
 const CONTROL_NOT_SYNCED: &str = "no contact with a control group quorum since startup, so this node cannot tell whether a cell was abandoned";
-/// The problem reported by a node whose control group replica has stopped applying entries while
-/// other replicas continued.
-const CONTROL_STALE: &str = "the local control group replica is halted and other nodes have moved ahead, so this node's \
- shard map is stale";
+/// The problem reported by a node that lacks changes which its peers have applied.
+const CONTROL_BEHIND: &str = "the local replica of the control group has been behind other nodes for 30 s, so this node \
+ refuses staff and API keys";
+/// The problem reported by a node through which no work succeeds.
+const NO_WORKING_CELL: &str = "no cell has confirmed a read through this node in the last 30 s";
 
 /// The node's published readiness and problems.
 #[derive(Clone)]
@@ -103,8 +107,14 @@ pub struct ReadinessMonitor {
     pub quorum_probe: QuorumProbe,
     /// Reports whether the control replica has caught up since startup.
     pub control_sync: ControlSync,
-    /// Reports how far the peers' control replicas have advanced.
-    pub observations: PeerObservations,
+    /// Reports whether the control replica is behind those of the peers.
+    pub control_lag: ControlLag,
+    /// Takes the barriers that show that work succeeds.
+    pub reads: Arc<ScopedClient>,
+    /// The disk of the data directory.
+    pub disk: Arc<dyn Disk>,
+    /// The node's problems in the status, the log and the metrics.
+    pub problems: Problems,
     /// Schedules the checks.
     pub timer_clock: platform::TimerClock,
 }
@@ -112,14 +122,30 @@ pub struct ReadinessMonitor {
 impl ReadinessMonitor {
     /// Keeps the node's readiness and liveness up to date until `stop` is canceled.
     pub async fn run(self, stop: CancellationToken) {
-        let monitors = futures::future::join(self.monitor(), self.monitor_liveness());
+        let monitors =
+            futures::future::join3(self.report_faults(), self.monitor(), self.monitor_liveness());
         stop.run_until_cancelled(monitors).await;
+    }
+
+    /// Reports a hung disk and a control replica that is behind, also while the node is starting.
+    async fn report_faults(&self) {
+        loop {
+            let stall = self.disk.stall();
+            let advice = "check the disk and the kernel's log";
+            self.problems.set("hung disk", stall.map(|stall| format!("{stall}; {advice}")));
+
+            self.control_lag.compare(self.group.status().applied);
+            let lag = self.control_lag.is_behind().then(|| CONTROL_BEHIND.to_owned());
+            self.problems.set("control behind", lag);
+
+            self.timer_clock.wait_for_poll(POLL_INTERVAL).await;
+        }
     }
 
     async fn monitor(&self) {
         let mut report_at = Instant::now() + FORMING_WARNING_DELAY;
         let mut was_missing_sites = false;
-        while !self.has_leaders() {
+        while !self.reads.has_working_cell() {
             let missing = too_few_sites(&self.control.latest());
             // Once the last site has joined, the elections get their usual time.
             if std::mem::replace(&mut was_missing_sites, missing.is_some()) && missing.is_none() {
@@ -162,7 +188,12 @@ impl ReadinessMonitor {
     /// Reports what a starting node is waiting for, such as more sites. Logs each distinct reason
     /// once.
     fn report_startup_blocker(&self, missing: Option<String>) {
-        let reason = missing.unwrap_or_else(|| STARTING.to_owned());
+        let is_missing_sites = missing.is_some();
+        let reason = missing.unwrap_or_else(|| {
+            let causes = self.disk.stall().map(|stall| stall.to_string()).into_iter();
+            let causes = causes.chain(self.group_problems());
+            causes.fold(STARTING.to_owned(), |reason, cause| format!("{reason}; {cause}"))
+        });
         let changed = self.readiness_state.problems.send_if_modified(|published| {
             let changed = *published != [reason.as_str()];
             if changed {
@@ -172,10 +203,10 @@ impl ReadinessMonitor {
         });
         if changed {
             let at_node = &self.identity.node_name;
-            if reason == STARTING {
-                tracing::warn!(at_node, reason, "the node is not ready yet");
-            } else {
+            if is_missing_sites {
                 tracing::info!(at_node, reason, "the node is waiting for more sites");
+            } else {
+                tracing::warn!(at_node, reason, "the node is not ready yet");
             }
         }
     }
@@ -220,24 +251,6 @@ impl ReadinessMonitor {
         }
     }
 
-    /// Returns true once a local cell has a leader or a remote cell is within reach, so that
-    /// clients can be served.
-    ///
-    /// Cells are known from the control group's log, which can be read without a leader.
-    fn has_leaders(&self) -> bool {
-        let cells = self.cells.serving_replicas();
-        let led = |cell: &Arc<cells::LocalCell>| has_leader(&cell.group);
-        cells.iter().any(led) || (self.has_remote_cells() && self.quorum_probe.reaches_any_quorum())
-    }
-
-    /// Returns true if there is a cell in which this node is not a voter. Requests for such cells
-    /// are forwarded.
-    fn has_remote_cells(&self) -> bool {
-        let local_id = NodeId(self.identity.node_id);
-        let control = self.control.latest();
-        control.cells.values().any(|cell| !cell.is_voter(local_id))
-    }
-
     /// Returns a local replica that has yet to apply the log of a cell that works without it. A halted
     /// one is left out, because waiting may not help it.
     fn cell_catching_up(&self) -> Option<Arc<cells::LocalCell>> {
@@ -259,18 +272,26 @@ impl ReadinessMonitor {
         if let Some(node_problem) = self.node_problem() {
             return ReadinessCheck { is_ready: false, problems: vec![node_problem] };
         }
+
+        let mut problems = self.group_problems();
+        let has_working_cell = self.reads.has_working_cell();
+        if !has_working_cell {
+            problems.insert(0, NO_WORKING_CELL.to_owned());
+        }
+
+        // An isolated node need not wait for its last barrier to age. Its clients move at once.
+        let is_ready = has_working_cell && self.quorum_probe.reaches_any_quorum();
+        ReadinessCheck { is_ready, problems }
+    }
+
+    /// Describes what is wrong with the local replicas. This explains readiness and does not decide
+    /// it, because a group without a quorum is just as unavailable through any other node.
+    fn group_problems(&self) -> Vec<String> {
         let quorum_timeout = self.quorum_probe.quorum_timeout();
         let control = group_problem(&self.group, CONTROL_NAME, quorum_timeout);
-        let cells = self.cells.serving_replicas();
-        let cells = cells.iter();
-        let cells = cells.map(|cell| group_problem(&cell.group, &cell.name, quorum_timeout));
-        let cells: Vec<Option<String>> = cells.collect();
-        let forwards = cells.is_empty() || self.has_remote_cells();
-        ReadinessCheck::from_groups(
-            control,
-            cells,
-            forwards && self.quorum_probe.reaches_any_quorum(),
-        )
+        let cells = self.cells.serving_replicas().into_iter();
+        let cells = cells.filter_map(|cell| group_problem(&cell.group, &cell.name, quorum_timeout));
+        control.into_iter().chain(cells).collect()
     }
 
     /// Returns a problem that makes the node unready regardless of the state of its cells.
@@ -278,18 +299,14 @@ impl ReadinessMonitor {
         if let storage::WalHealth::Failed { reason } = &*self.wal.health().borrow() {
             return Some(format!("the write-ahead log has failed: {reason}"));
         }
-        let halted = self.group.halted();
-        if is_stale(halted.borrow().as_deref(), self.observations.control_applied()) {
-            return Some(CONTROL_STALE.to_owned());
+        if let Some(stall) = self.disk.stall() {
+            return Some(stall.to_string());
+        }
+        if self.control_lag.is_behind() {
+            return Some(CONTROL_BEHIND.to_owned());
         }
         if self.control_sync.pending_group().is_some() {
             return Some(CONTROL_NOT_SYNCED.to_owned());
-        }
-        // Such a node's shard map and its list of revoked credentials are out of date.
-        if self.group.is_behind()
-            && self.group.has_quorum_contact(self.quorum_probe.quorum_timeout())
-        {
-            return Some(behind(CONTROL_NAME));
         }
         let local_id = NodeId(self.identity.node_id);
         if self.control.latest().drained(local_id).is_some() {
@@ -310,24 +327,6 @@ struct ReadinessCheck {
     problems: Vec<String>,
 }
 
-impl ReadinessCheck {
-    /// Derives readiness from the problem, if any, of the control group and of each local cell.
-    ///
-    /// One unavailable group does not make the node unready, because a group without a quorum is
-    /// just as unavailable through any other node. `reaches_remote_cell` is true if clients can be
-    /// served by cells on other nodes.
-    fn from_groups(
-        control: Option<String>,
-        cells: Vec<Option<String>>,
-        reaches_remote_cell: bool,
-    ) -> Self {
-        Self {
-            is_ready: reaches_remote_cell || cells.iter().any(Option::is_none),
-            problems: control.into_iter().chain(cells.into_iter().flatten()).collect(),
-        }
-    }
-}
-
 /// Returns an explanation if the cluster has never served clients and has too few sites to start.
 fn too_few_sites(state: &ControlState) -> Option<String> {
     let sites: Vec<&str> = state.member_sites().map(|(id, _)| id.as_str()).collect();
@@ -342,19 +341,6 @@ fn too_few_sites(state: &ControlState) -> Option<String> {
              without agents"
         )
     })
-}
-
-/// Returns true if a peer has applied the entry at which the local control group replica stopped
-/// applying entries.
-///
-/// If an entry stops every replica, all nodes have the same map of customers to cells, so sending
-/// clients to another node would not help.
-fn is_stale(halted: Option<&Halt>, others_applied: u64) -> bool {
-    halted.is_some_and(|halt| halt.index <= others_applied)
-}
-
-fn has_leader<M: StateMachine>(group: &GroupHandle<M>) -> bool {
-    group.leadership().borrow().leader.is_some()
 }
 
 fn group_problem<M: StateMachine>(
@@ -405,8 +391,6 @@ async fn wait_until_caught_up(control: &ControlSync, cells: &CellHost) {
 
 #[cfg(test)]
 mod tests {
-    use ports::HaltRemedy;
-
     use super::*;
     use control_plane::testing::TestCluster;
 
@@ -419,37 +403,5 @@ mod tests {
         assert_eq!(too_few_sites(three.control.state()), None);
         let unheard = ControlState::default();
         assert_eq!(too_few_sites(&unheard), None, "a joining node does not know any sites yet");
-    }
-
-    #[test]
-    fn node_is_unready_only_if_no_cell_is_available() {
-        let broken = || Some("fra-c1 is broken".to_owned());
-        let ready = |cells, others| ReadinessCheck::from_groups(None, cells, others).is_ready;
-        assert!(ready(vec![broken(), None, None], false));
-        assert!(!ready(vec![broken(), broken()], false));
-        assert!(ready(vec![broken()], true), "a remote cell is reachable");
-        assert!(ready(vec![], true));
-        let reported = ReadinessCheck::from_groups(None, vec![None, broken()], false).problems;
-        assert_eq!(reported, ["fra-c1 is broken"]);
-    }
-
-    #[test]
-    fn control_group_loss_is_reported_but_keeps_the_node_ready() {
-        let lost = |name: &str| Some(format!("{name} is lost"));
-        let check = ReadinessCheck::from_groups(lost("control"), vec![None, lost("fra-c1")], false);
-        assert!(check.is_ready);
-        assert_eq!(check.problems, ["control is lost", "fra-c1 is lost"]);
-        let cut_off = ReadinessCheck::from_groups(lost("control"), vec![lost("fra-c1")], false);
-        assert!(!cut_off.is_ready);
-        assert!(!ReadinessCheck::from_groups(lost("control"), vec![], false).is_ready);
-    }
-
-    #[test]
-    fn halted_control_replica_is_stale_once_a_peer_applies_the_entry() {
-        let halt =
-            Halt { index: 40, reason: "the machine panicked".into(), remedy: HaltRemedy::Skip };
-        assert!(is_stale(Some(&halt), 40));
-        assert!(!is_stale(Some(&halt), 39), "the entry halted every replica");
-        assert!(!is_stale(None, 40));
     }
 }

@@ -8,6 +8,7 @@ mod anonymous;
 mod rate_limit;
 mod request_body;
 mod revocation;
+mod stale_replica;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use futures::{FutureExt, TryFutureExt};
 use ipnet::IpNet;
 use listener::{Activity, RemoteAddress, client_address};
 use platform::{Executor, Throttle};
-use ports::{Authenticator, Caller};
+use ports::{Authenticator, Caller, ControlBarrier};
 use proto_api::rpc::RpcInfo;
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::customer_access::is_anonymous;
@@ -28,6 +29,7 @@ use requests::errors::{self, RefusalExt, permission_denied, unauthenticated};
 use requests::methods::MethodTable;
 use requests::network::network_of;
 use requests::slots::Slot;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderMap, Request, Response};
@@ -39,6 +41,7 @@ pub(crate) use self::anonymous::{BodyMeter, WriteBudget};
 use self::rate_limit::{Budget, RateLimits};
 use self::request_body::{DeadlineBody, ThrottledBody};
 use self::revocation::Credential;
+use self::stale_replica::{AdmittedWrite, Writer};
 use crate::edge::Edge;
 use crate::edge::calls::LONG_POLL;
 
@@ -52,6 +55,10 @@ const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 pub struct AccessControl {
     /// Verifies bearer tokens.
     pub authenticator: Arc<dyn Authenticator>,
+    /// Updates the replica by which the authenticator judges.
+    pub control_barrier: Arc<dyn ControlBarrier>,
+    /// True while the node knows that this replica is behind those of its peers.
+    pub is_control_behind: watch::Receiver<bool>,
     /// The request rate limits of this node.
     pub rate_limits: RateLimitConfig,
     /// The budgets of anonymous visitors.
@@ -83,7 +90,7 @@ impl GateLayer {
             ),
             proxy_log: Throttle::default(),
             edge: edge.clone(),
-            access,
+            access: Arc::new(access),
         }))
     }
 }
@@ -102,16 +109,23 @@ struct Gate {
     customers: CustomerLimits,
     proxy_log: Throttle,
     edge: Edge,
-    access: AccessControl,
+    access: Arc<AccessControl>,
 }
 
 /// A request that has passed the gate.
 struct Admitted {
     request: Request<AxumBody>,
-    /// The credential to watch, if the request starts a stream.
-    credential: Option<Credential>,
+    recheck: Recheck,
     /// The part of its network's share that the call holds until its response has been sent.
     slot: Option<Slot>,
+}
+
+/// How the caller of an admitted call is checked again.
+enum Recheck {
+    Never,
+    /// The credential is watched for as long as the stream is open.
+    Stream(Credential),
+    Write(AdmittedWrite),
 }
 
 impl Gate {
@@ -129,16 +143,16 @@ impl Gate {
             let slot =
                 slot.transpose().map_err(|refused| Status::unimplemented(refused.message))?;
             let request = self.meter(request, &caller);
-            return Ok(Admitted { request, credential: None, slot });
+            return Ok(Admitted { request, recheck: Recheck::Never, slot });
         }
-        let (is_stream, credential) = match self.rpcs.get(path) {
+        let (is_stream, recheck) = match self.rpcs.get(path) {
             Some(rpc) => {
-                let credential = self.authorize(rpc, request.headers(), &mut caller);
-                (rpc.streaming, credential.map_err(errors::status)?)
+                let recheck = self.authorize(rpc, request.headers(), &mut caller);
+                (rpc.streaming, recheck.map_err(errors::status)?)
             }
             None if super::reflection::PREFIXES.iter().any(|prefix| path.starts_with(prefix)) => {
                 self.charge(&caller).map_err(errors::status)?;
-                (true, None)
+                (true, Recheck::Never)
             }
             None => return Err(Status::unimplemented("the API has no such method")),
         };
@@ -166,7 +180,7 @@ impl Gate {
             Some(budget) => AxumBody::new(ThrottledBody::new(body, self.limits.clone(), budget)),
             None => AxumBody::new(DeadlineBody::new(body)),
         });
-        Ok(Admitted { request, credential, slot })
+        Ok(Admitted { request, recheck, slot })
     }
 
     /// Warns if a request seems to have come through a proxy that is not trusted, because all of its
@@ -196,26 +210,29 @@ impl Gate {
         }
     }
 
-    /// Sets the principal of `caller`, and checks its rate limits and its role. Returns the
-    /// credential if the RPC is a stream that needs one.
+    /// Sets the principal of `caller`, and checks its rate limits and its role.
     fn authorize(
         &self,
-        rpc: &RpcInfo,
+        rpc: &'static RpcInfo,
         headers: &HeaderMap,
         caller: &mut Caller,
-    ) -> Result<Option<Credential>, Refusal> {
+    ) -> Result<Recheck, Refusal> {
         let address = caller.address;
         if rpc.path == LONG_POLL {
             self.limits.charge_long_poll(caller)?;
             // A token is optional. It lets a customer see the notices of their own conversation.
             let token = bearer_token(headers).ok();
             caller.principal = token
-                .and_then(|token| self.access.authenticator.authenticate_from(token, address).ok());
-            return Ok(None);
+                .and_then(|token| self.access.authenticator.authenticate_from(token, address).ok())
+                .filter(|principal| self.access.require_current(rpc.path, principal).is_ok());
+            return Ok(Recheck::Never);
         }
         if rpc.public {
-            return self.charge(caller).map(|()| None);
+            self.charge(caller)?;
+            let write = AdmittedWrite { rpc, writer: None };
+            return Ok(if rpc.read_only { Recheck::Never } else { Recheck::Write(write) });
         }
+
         let authenticator = &self.access.authenticator;
         // Subscribe first, so that a revocation right after the check is not missed.
         let changes = rpc.streaming.then(|| authenticator.changes());
@@ -226,21 +243,30 @@ impl Gate {
             // A forged token can claim to be newer than this node's state, so that is charged too.
             Err(refused) => return self.charge(caller).and(Err(refused)),
         };
-        let denied = (!rpc.allows(&principal)).then(|| denial(rpc, &principal));
-        let credential = changes.map(|changes| Credential {
-            token: token.to_owned(),
-            address,
-            principal: principal.clone(),
-            changes,
-            authenticator: authenticator.clone(),
-            edge: self.edge.clone(),
-        });
-        caller.principal = Some(principal);
+        caller.principal = Some(principal.clone());
         self.charge(caller)?;
-        if denied.is_some() {
+        self.access.require_current(rpc.path, &principal)?;
+        if !rpc.allows(&principal) {
             self.edge.audit().record_denial(rpc.path, caller);
+            return Err(denial(rpc, &principal));
         }
-        denied.map_or(Ok(credential), Err)
+
+        Ok(match changes {
+            Some(changes) => Recheck::Stream(Credential {
+                path: rpc.path,
+                token: token.to_owned(),
+                address,
+                principal,
+                changes,
+                access: self.access.clone(),
+                edge: self.edge.clone(),
+            }),
+            None if rpc.read_only || principal.role() == Role::Customer => Recheck::Never,
+            None => {
+                let writer = Writer { token: token.to_owned(), address, principal };
+                Recheck::Write(AdmittedWrite { rpc, writer: Some(writer) })
+            }
+        })
     }
 
     fn charge(&self, caller: &Caller) -> Result<(), Refusal> {
@@ -311,21 +337,27 @@ where
     }
 
     fn call(&mut self, request: Request<AxumBody>) -> Self::Future {
-        let Admitted { request, credential, slot } = match self.gate.admit(request) {
+        let Admitted { request, recheck, slot } = match self.gate.admit(request) {
             Ok(admitted) => admitted,
             Err(status) => return future::ready(Ok(status.into_http())).boxed(),
         };
-        let watched = credential.map(|credential| (credential, self.gate.access.executor.clone()));
-        let guard = move |mut response: Response<AxumBody>| {
-            if let Some((credential, executor)) = watched {
-                response = credential.guard(response, &executor);
-            }
-            match slot {
-                Some(slot) => response.map(|body| anonymous::holding(body, slot)),
-                None => response,
-            }
+        let hold_slot = move |response: Response<AxumBody>| match slot {
+            Some(slot) => response.map(|body| anonymous::holding(body, slot)),
+            None => response,
         };
-        self.inner.call(request).map_ok(guard).boxed()
+
+        let handling = self.inner.call(request);
+        match recheck {
+            Recheck::Never => handling.map_ok(hold_slot).boxed(),
+            Recheck::Stream(credential) => {
+                handling.map_ok(|response| hold_slot(credential.guard(response))).boxed()
+            }
+            Recheck::Write(write) => {
+                let refuse = |refused| Ok(errors::status(refused).into_http());
+                let handling = write.run(self.gate.access.clone(), handling);
+                handling.unwrap_or_else(refuse).map_ok(hold_slot).boxed()
+            }
+        }
     }
 }
 

@@ -1,11 +1,12 @@
 //! Routes for tests that are not about access control.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::RateLimitConfig;
 use listener::Health;
 use platform::Executor;
-use ports::Authenticator;
+use ports::{Authenticator, ControlBarrier};
 use proto_api::v1::{Principal, Refusal, Role};
 use tokio::sync::watch;
 use tonic::codegen::http::header::AUTHORIZATION;
@@ -33,11 +34,23 @@ impl Authenticator for AlwaysAdmin {
     }
 }
 
+/// A control replica that is always up to date.
+pub(crate) struct NeverBehind;
+
+#[async_trait::async_trait]
+impl ControlBarrier for NeverBehind {
+    async fn apply_control_barrier(&self, _leader_wait: Duration) -> Result<bool, Refusal> {
+        Ok(true)
+    }
+}
+
 /// Returns the routes of `edge`, on which every request is made by an admin.
 pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
     let access = AccessControl {
         memory: platform::MemoryBudget::default(),
         authenticator: Arc::new(AlwaysAdmin),
+        control_barrier: Arc::new(NeverBehind),
+        is_control_behind: watch::channel(false).1,
         rate_limits: RateLimitConfig::default(),
         anonymous: config::AnonymousConfig::default(),
         trusted_proxies: Vec::new(),

@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use proto_api::v1::ErrorReason;
 use requests::errors::refusal;
 use requests::limits::REQUEST_BODY_WAIT;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 use tonic_types::StatusExt;
 
 use super::*;
 use crate::edge::fake;
+use crate::server::open_access::NeverBehind;
 
 const GET_STATUS: &str = "/antiphon.api.v1.ClusterService/GetStatus";
 const AGENT_SESSION: &str = "/antiphon.api.v1.AgentService/AgentSession";
@@ -68,6 +68,8 @@ impl TestNode {
         let access = AccessControl {
             memory: platform::MemoryBudget::default(),
             authenticator: token.clone(),
+            control_barrier: Arc::new(NeverBehind),
+            is_control_behind: watch::channel(false).1,
             rate_limits: RateLimitConfig {
                 per_address: 2,
                 per_user: 3,

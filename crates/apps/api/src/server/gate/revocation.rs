@@ -1,4 +1,5 @@
-//! Ends a stream when its credential expires, is revoked or changes its rights.
+//! Ends a stream when its credential expires, is revoked or changes its rights, or when the node can
+//! no longer tell.
 //!
 //! The connection does not poll the response of a client that has stopped reading. A separate task
 //! therefore drops the handler's stream, which stops both directions. The status follows when the
@@ -14,8 +15,7 @@ use bytes::Bytes;
 use futures::task::AtomicWaker;
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
-use platform::{AbortOnDrop, Executor};
-use ports::Authenticator;
+use platform::AbortOnDrop;
 use proto_api::v1::{Principal, Refusal};
 use requests::errors::{permission_denied, status};
 use tokio::sync::watch;
@@ -23,6 +23,8 @@ use tonic::Status;
 use tonic::codegen::http::{HeaderMap, Response};
 use tonic::service::AxumBody;
 
+use super::AccessControl;
+use super::stale_replica::has_same_rights;
 use crate::edge::Edge;
 
 /// The shortest wait before the expiry time is checked again, in milliseconds.
@@ -32,37 +34,38 @@ const EXPIRY_CHECK_MS_MAX: u64 = 5_000;
 
 /// The credential with which a stream was opened.
 pub(super) struct Credential {
+    /// The stream's RPC.
+    pub(super) path: &'static str,
     pub(super) token: String,
     pub(super) address: Option<IpAddr>,
     pub(super) principal: Principal,
     pub(super) changes: watch::Receiver<u64>,
-    pub(super) authenticator: Arc<dyn Authenticator>,
+    pub(super) access: Arc<AccessControl>,
     pub(super) edge: Edge,
 }
 
 impl Credential {
     /// Returns `response` with a body that ends as soon as this credential becomes invalid.
-    pub(super) fn guard(
-        self,
-        response: Response<AxumBody>,
-        executor: &Executor,
-    ) -> Response<AxumBody> {
+    pub(super) fn guard(self, response: Response<AxumBody>) -> Response<AxumBody> {
         if response.headers().contains_key(Status::GRPC_STATUS) {
             return response;
         }
         // Subscribe first, so that a logout right after the check is not missed.
-        let logouts = self.authenticator.logouts(&self.principal);
+        let logouts = self.access.authenticator.logouts(&self.principal);
+        let mut is_behind = self.access.is_control_behind.clone();
+        is_behind.mark_unchanged();
         // The client may have delayed its request until after a revocation.
         if let Err(refused) = self.verify() {
             return status(refused).into_http();
         }
+        let executor = self.access.executor.clone();
         response.map(|body| {
             let shared = Arc::new(Shared {
                 state: Mutex::new(State::Open(body)),
                 reader: AtomicWaker::new(),
             });
             let stream = shared.clone();
-            let watch = async move { stream.revoke(self.invalidated(logouts).await) };
+            let watch = async move { stream.revoke(self.invalidated(logouts, is_behind).await) };
             let _watcher = executor.spawn("stream credential", watch).abort_on_drop();
             AxumBody::new(GuardedBody { shared, _watcher })
         })
@@ -70,13 +73,9 @@ impl Credential {
 
     /// Checks that the token is still valid and has the same rights.
     fn verify(&self) -> Result<(), Refusal> {
-        let current = Principal {
-            display_name: self.principal.display_name.clone(),
-            expires_wall_ms: self.principal.expires_wall_ms,
-            credential_generation: self.principal.credential_generation,
-            ..self.authenticator.authenticate_from(&self.token, self.address)?
-        };
-        if current == self.principal {
+        let current = self.access.authenticator.authenticate_from(&self.token, self.address)?;
+        self.access.require_current(self.path, &current)?;
+        if has_same_rights(&self.principal, current) {
             Ok(())
         } else {
             Err(permission_denied("the caller's rights have changed; open the stream again"))
@@ -84,12 +83,17 @@ impl Credential {
     }
 
     /// Waits until the credential is no longer valid, and returns the reason.
-    async fn invalidated(mut self, mut logouts: Option<watch::Receiver<u64>>) -> Refusal {
+    async fn invalidated(
+        mut self,
+        mut logouts: Option<watch::Receiver<u64>>,
+        mut is_behind: watch::Receiver<bool>,
+    ) -> Refusal {
         loop {
             tokio::select! {
                 biased;
                 () = changed(Some(&mut self.changes)) => {}
                 () = changed(logouts.as_mut()) => {}
+                () = changed(Some(&mut is_behind)) => {}
                 () = expired(&self.edge, self.principal.expires_wall_ms) => {}
             }
             if let Err(refused) = self.verify() {
@@ -99,7 +103,7 @@ impl Credential {
     }
 }
 
-async fn changed(changes: Option<&mut watch::Receiver<u64>>) {
+async fn changed<T>(changes: Option<&mut watch::Receiver<T>>) {
     if let Some(changes) = changes
         && changes.changed().await.is_ok()
     {
