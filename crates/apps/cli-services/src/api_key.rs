@@ -87,6 +87,10 @@ struct RevokeArgs {
 }
 
 async fn revoke(conn: &CliConnection, args: RevokeArgs) -> Result<Exit, CliError> {
-    let done = format!("revoked API key {}", args.name);
-    conn.submit(v1::RevokeApiKeyRequest { name: args.name, ..Default::default() }, &done).await
+    let request = v1::RevokeApiKeyRequest { name: args.name.clone(), ..Default::default() };
+    conn.show(request, |revoked| {
+        eprintln!("revoked API key {}", args.name);
+        crate::user::warn_of_unconfirmed(&revoked.unconfirmed_nodes);
+    })
+    .await
 }

@@ -247,9 +247,9 @@ async fn update(conn: &CliConnection, args: UpdateArgs) -> Result<(), CliError> 
         site: args.works_at.unwrap_or_default(),
         ..Default::default()
     };
-    let user = conn.client.call(request).await?.user;
+    let v1::UpdateUserResponse { user, unconfirmed_nodes } = conn.client.call(request).await?;
     warn_of_suspended_keys(user.as_ref().filter(|user| user.role() != Role::Admin));
-    report(conn, user, "updated", None)
+    report_removal(conn, user, "updated", None, &unconfirmed_nodes)
 }
 
 /// Add a user who signs in with a password, and their agent if it is missing.
@@ -365,9 +365,9 @@ async fn set_role(args: SetRoleArgs) -> Result<(), CliError> {
         queues: args.rights.queues,
         ..Default::default()
     };
-    let user = conn.client.call(request).await?.user;
+    let v1::UpdateUserResponse { user, unconfirmed_nodes } = conn.client.call(request).await?;
     warn_of_suspended_keys(user.as_ref().filter(|user| user.role() != Role::Admin));
-    report(&conn, user, "set the role of", None)
+    report_removal(&conn, user, "set the role of", None, &unconfirmed_nodes)
 }
 
 /// Set a user's password, revoke their tokens and suspend their API keys.
@@ -391,12 +391,19 @@ async fn reset_password(args: ResetPasswordArgs) -> Result<(), CliError> {
         let name = &user.name;
         eprintln!("the second factor stays; to remove it, run: antiphon user totp reset {name}");
     }
-    report(&conn, reset.user, "reset the password of", generated)
+    report_removal(&conn, reset.user, "reset the password of", generated, &reset.unconfirmed_nodes)
 }
 
 fn warn_of_suspended_keys(user: Option<&v1::User>) {
     for key in user.iter().flat_map(|user| &user.api_keys) {
         eprintln!("API key {key} is suspended; if you know it, run: antiphon api-key resume {key}");
+    }
+}
+
+pub(crate) fn warn_of_unconfirmed(nodes: &[String]) {
+    if !nodes.is_empty() {
+        eprintln!("warning: these nodes have not confirmed the change: {}", nodes.join(", "));
+        eprintln!("they may honor the earlier access for now; for the cause, run: antiphon status");
     }
 }
 
@@ -443,11 +450,26 @@ fn report(
     action: &str,
     generated: Option<String>,
 ) -> Result<(), CliError> {
+    report_removal(conn, user, action, generated, &[])
+}
+
+/// Like [`report`], for a change that takes access away, and that some nodes may not have confirmed.
+fn report_removal(
+    conn: &CliConnection,
+    user: Option<v1::User>,
+    action: &str,
+    generated: Option<String>,
+    unconfirmed_nodes: &[String],
+) -> Result<(), CliError> {
+    warn_of_unconfirmed(unconfirmed_nodes);
     let user = user.unwrap_or_default();
     if conn.output == OutputFormat::Json {
         let mut value = serde_json::json!({"user": json::to_value("User", &user)?});
         if let Some(password) = generated {
             value["password"] = password.into();
+        }
+        if !unconfirmed_nodes.is_empty() {
+            value["unconfirmedNodes"] = unconfirmed_nodes.into();
         }
         out!("{value:#}\n");
         return Ok(());
@@ -506,7 +528,7 @@ async fn disable(conn: &CliConnection, args: DisableArgs) -> Result<(), CliError
         eprintln!("warning: the agent was not removed: {}", response.agent_problem);
     }
     warn_of_suspended_keys(response.user.as_ref());
-    report(conn, response.user, "disabled", None)
+    report_removal(conn, response.user, "disabled", None, &response.unconfirmed_nodes)
 }
 
 /// Let a disabled user sign in again, and restore their agent.
@@ -530,7 +552,8 @@ struct ResetArgs {
 
 async fn reset_totp(conn: &CliConnection, args: ResetArgs) -> Result<(), CliError> {
     let request = v1::ResetTotpRequest { name: args.name, ..Default::default() };
-    report(conn, conn.client.call(request).await?.user, "removed the second factor of", None)
+    let reset = conn.client.call(request).await?;
+    report_removal(conn, reset.user, "removed the second factor of", None, &reset.unconfirmed_nodes)
 }
 
 /// Show or replace the roles that need a second factor.

@@ -2238,7 +2238,8 @@ class RevokeApiKeyRequest(Model):
     request_id: str = ""
     name: str = ""
 
-class RevokeApiKeyResponse(Model): ...
+class RevokeApiKeyResponse(Model):
+    unconfirmed_nodes: Sequence[str] = ()
 
 class ListApiKeysRequest(Model):
     page_token: str = ""
@@ -2416,6 +2417,7 @@ class DisableUserResponse(Model):
     user: User = UNSET
     agent_problem: str = ""
     last_agent_of: str = ""
+    unconfirmed_nodes: Sequence[str] = ()
 
 class EnableUserRequest(Model):
     request_id: str = ""
@@ -2432,6 +2434,7 @@ class ResetPasswordRequest(Model):
 
 class ResetPasswordResponse(Model):
     user: User = UNSET
+    unconfirmed_nodes: Sequence[str] = ()
 
 class ChangePasswordRequest(Model):
     request_id: str = ""
@@ -2463,6 +2466,7 @@ class ResetTotpRequest(Model):
 
 class ResetTotpResponse(Model):
     user: User = UNSET
+    unconfirmed_nodes: Sequence[str] = ()
 
 class GetSignInPolicyRequest(Model): ...
 
@@ -2522,6 +2526,7 @@ class UpdateUserRequest(Model):
 
 class UpdateUserResponse(Model):
     user: User = UNSET
+    unconfirmed_nodes: Sequence[str] = ()
 
 class CreatePasswordLinkRequest(Model):
     request_id: str = ""

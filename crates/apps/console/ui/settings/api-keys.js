@@ -14,6 +14,7 @@ import { userName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
+import { warnOfUnconfirmed } from "./unconfirmed.js";
 
 /** @param {() => void} reload */
 function createKey(reload) {
@@ -53,9 +54,10 @@ export function ApiKeys() {
   );
   /** @param {auth.ApiKey} key */
   const revoke = ({ name }) =>
-    confirmAction(t("revokeQuestion", { name }), t("revokeText"), t("revoke"), () =>
-      connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }).then(query.reload),
-    );
+    confirmAction(t("revokeQuestion", { name }), t("revokeText"), t("revoke"), async () => {
+      warnOfUnconfirmed(await connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }));
+      query.reload();
+    });
   /** @param {auth.ApiKey} key */
   const resume = ({ name }) =>
     showForm({

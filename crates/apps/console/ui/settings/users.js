@@ -34,6 +34,7 @@ import { loadRouting } from "./routing/config.js";
 import { EntryPage, removeEntry, summarize } from "./routing/entries.js";
 import { t as routingText } from "./routing/messages.js";
 import { SCHEMAS } from "./routing/schemas.js";
+import { warnOfUnconfirmed } from "./unconfirmed.js";
 
 /** @typedef {{users: auth.User[], config: unknown}} Data */
 /** An agent of the routing configuration can be without a user. @typedef {{user?: auth.User, agent: string}} Row */
@@ -55,13 +56,12 @@ function userActions(user, data, reload) {
   };
   const resetTotp = () =>
     confirmAction(t("resetTotpOf", person), t("signsOut"), common("remove"), () =>
-      connection.call("UserService/ResetTotp", { requestId: newId(), name }).then(done),
+      connection.call("UserService/ResetTotp", { requestId: newId(), name }).then(warnOfUnconfirmed).then(done),
     );
   async function removePerson() {
-    const { agentProblem, lastAgentOf } = await connection.call("UserService/DisableUser", {
-      requestId: newId(),
-      name,
-    });
+    const response = await connection.call("UserService/DisableUser", { requestId: newId(), name });
+    warnOfUnconfirmed(response);
+    const { agentProblem, lastAgentOf } = response;
     if (lastAgentOf) toast(people("agentKept", { ...person, queue: queueName(lastAgentOf) }), "bad");
     else if (agentProblem) toast(people("agentKeptForNow", person), "bad");
     reload();

@@ -268,7 +268,8 @@ async fn revoke(
         let read = auth.get::<ApiKey>(name).await?.ok_or_else(|| not_found(ApiKey::KIND, name))?;
         let mut transaction = Transaction::default();
         transaction.require_unchanged(&read).delete::<ApiKey>(name);
-        Ok((transaction, v1::RevokeApiKeyResponse {}))
+        Ok((transaction, ()))
     };
-    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
+    Ok(v1::RevokeApiKeyResponse { unconfirmed_nodes: auth.unconfirmed_nodes().await })
 }

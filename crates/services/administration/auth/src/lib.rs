@@ -15,6 +15,7 @@ mod api_keys;
 #[cfg(test)]
 mod api_keys_test;
 mod authenticator;
+mod confirmation;
 mod directory;
 mod first_admin;
 #[cfg(test)]
@@ -129,6 +130,8 @@ pub async fn register(
     context.links.visitor_tokens.set(&issuer);
     let people: Arc<dyn service_kit::People> = auth.clone();
     context.links.people.set(&people);
+    let confirmer: Arc<dyn service_kit::PeerHandler> = auth.clone();
+    context.peers.serve(confirmation::METHOD, &confirmer);
     let handlers = [
         account::declare,
         api_keys::declare,

@@ -29,11 +29,7 @@ impl service_kit::Rememberable for v1::InviteUsersResponse {}
 
 service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::InviteUsersRequest => invite(auth, request, call).await,
-    v1::UpdateUserRequest => {
-        let rule = || Box::pin(decide_update(auth, request, call));
-        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
-        Ok(v1::UpdateUserResponse { user: users::written(auth, &request.name).await? })
-    },
+    v1::UpdateUserRequest => update(auth, request, call).await,
     v1::DisableUserRequest => disable(auth, request, call).await,
     v1::EnableUserRequest => enable(auth, request, call).await,
 });
@@ -269,6 +265,20 @@ async fn prepare_invitee(
     Ok(())
 }
 
+async fn update(
+    auth: &Auth,
+    request: &v1::UpdateUserRequest,
+    call: &ForwardCall,
+) -> Result<v1::UpdateUserResponse, Refusal> {
+    let rule = || Box::pin(decide_update(auth, request, call));
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
+
+    let user = users::written(auth, &request.name).await?;
+    let sets_rights = request.role() != Role::Unspecified;
+    let unconfirmed_nodes = if sets_rights { auth.unconfirmed_nodes().await } else { Vec::new() };
+    Ok(v1::UpdateUserResponse { user, unconfirmed_nodes })
+}
+
 async fn decide_update(
     auth: &Auth,
     request: &v1::UpdateUserRequest,
@@ -359,7 +369,8 @@ async fn disable(
         Ok(_) => agents::apply(auth, call, vec![AgentEdit::remove(&agent)]).await,
         Err(refused) => Err(refused),
     };
-    let mut response = v1::DisableUserResponse { user, ..v1::DisableUserResponse::default() };
+    let unconfirmed_nodes = auth.unconfirmed_nodes().await;
+    let mut response = v1::DisableUserResponse { user, unconfirmed_nodes, ..Default::default() };
     if let Err(refused) = removed {
         response.last_agent_of = refused.metadata.get("queue").cloned().unwrap_or_default();
         response.agent_problem.clone_from(&refused.message);

@@ -393,7 +393,8 @@ async fn reset_password(
         );
         Ok(())
     });
-    Ok(v1::ResetPasswordResponse { user: updated.await? })
+    let user = updated.await?;
+    Ok(v1::ResetPasswordResponse { user, unconfirmed_nodes: auth.unconfirmed_nodes().await })
 }
 
 async fn reset_totp(
@@ -408,5 +409,6 @@ async fn reset_totp(
         transaction.delete::<SealedValue>(&totp::pending_name(&user.name));
         Ok(())
     });
-    Ok(v1::ResetTotpResponse { user: updated.await? })
+    let user = updated.await?;
+    Ok(v1::ResetTotpResponse { user, unconfirmed_nodes: auth.unconfirmed_nodes().await })
 }

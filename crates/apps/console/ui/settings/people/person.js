@@ -12,6 +12,7 @@ import { t as shared } from "../messages.js";
 import { loadRouting } from "../routing/config.js";
 import { announce, saveRouting, unlessContested } from "../routing/save.js";
 import { workGroups } from "../routing/schemas.js";
+import { warnOfUnconfirmed } from "../unconfirmed.js";
 import { agentField, answers, chosenQueuesOf, optionsOf, workFields } from "./fields.js";
 import { blankInvitation, keysWarning } from "./invite.js";
 import { t } from "./messages.js";
@@ -80,7 +81,7 @@ async function saveAccount(values, stored, lacksAgent) {
         leaveQueues: stored.served.filter((queue) => !values.served.includes(queue)),
       };
   const changesRights = differs("role") || differs("sites") || differs("queues");
-  await connection.call("UserService/UpdateUser", {
+  const response = await connection.call("UserService/UpdateUser", {
     requestId: newId(),
     name: values.name,
     displayName: differs("displayName") ? values.displayName : undefined,
@@ -89,6 +90,7 @@ async function saveAccount(values, stored, lacksAgent) {
     ...(changesRights && { role: values.role, ...limitsOf(values) }),
     ...work,
   });
+  warnOfUnconfirmed(response);
   await refreshIfOwn(values.name);
 }
 
