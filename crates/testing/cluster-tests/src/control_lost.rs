@@ -39,7 +39,8 @@ async fn cell_keeps_serving_without_control_group_quorum() {
     // This node is not a voter in any group.
     let near = join_second_node(&env, &dev).await;
     join_all([iad, &gru, &mex].map(Node::kill)).await;
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    // This is longer than a barrier keeps a node ready, and than a node may be behind.
+    tokio::time::sleep(Duration::from_secs(45)).await;
 
     for node in [sha, fra, &near] {
         let name = &node.identity().node_name;

@@ -25,7 +25,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::conversations::{anonymous_client_of, client_of, formed};
 use crate::stubs::connect_anonymously;
 
-const PASSWORD: &str = "correct horse battery staple";
+pub(crate) const PASSWORD: &str = "correct horse battery staple";
 
 /// The callers that each of these RPCs admits, written independently of the schemas. `key` has only
 /// the scope `cluster:read`.
@@ -52,7 +52,7 @@ fn all_rpcs() -> impl Iterator<Item = &'static RpcInfo> {
 }
 
 /// Adds a user and returns their token.
-async fn sign_up(admin: &Client, name: &str, role: Role) -> String {
+pub(crate) async fn sign_up(admin: &Client, name: &str, role: Role) -> String {
     let user = AddUserRequest {
         name: name.to_owned(),
         role: role.into(),
@@ -87,7 +87,7 @@ pub(crate) async fn start_call(
 }
 
 /// Reads a response to its end, and returns the error that ends it.
-async fn final_error(call: Result<Streaming<Bytes>, Status>) -> Status {
+pub(crate) async fn final_error(call: Result<Streaming<Bytes>, Status>) -> Status {
     let mut responses = match call {
         Ok(responses) => responses,
         Err(status) => return status,

@@ -23,10 +23,10 @@ use crate::recover::{is_fully_replicated, start_and_wait_ready};
 const NOTICE_TIME: Duration = Duration::from_secs(90);
 
 /// A node with a disk of its own.
-struct Machine {
-    env: Env,
-    disk: MemoryDisk,
-    node: Node,
+pub(crate) struct Machine {
+    pub(crate) env: Env,
+    pub(crate) disk: MemoryDisk,
+    pub(crate) node: Node,
 }
 
 fn with_new_disk(env: &Env) -> (Env, MemoryDisk) {
@@ -35,7 +35,7 @@ fn with_new_disk(env: &Env) -> (Env, MemoryDisk) {
 }
 
 impl Machine {
-    async fn first(seed: u64) -> Self {
+    pub(crate) async fn first(seed: u64) -> Self {
         let (env, disk) = with_new_disk(&memory::env(seed));
         let options = InitOptions {
             single_node: true,
@@ -51,13 +51,13 @@ impl Machine {
         machine
     }
 
-    async fn add(&self, at: usize, site: &str) -> Self {
+    pub(crate) async fn add(&self, at: usize, site: &str) -> Self {
         let (env, disk) = with_new_disk(&self.env);
         let node = join(&env, &self.node, at, site).await.unwrap();
         Self { env, disk, node }
     }
 
-    async fn expect(&self, what: &str, is_wanted: impl Fn(&GetStatusResponse) -> bool) {
+    pub(crate) async fn expect(&self, what: &str, is_wanted: impl Fn(&GetStatusResponse) -> bool) {
         let deadline = Instant::now() + NOTICE_TIME;
         loop {
             let status = status(&self.env, &self.node).await;
@@ -69,7 +69,7 @@ impl Machine {
         }
     }
 
-    async fn expect_healthy(&self) {
+    pub(crate) async fn expect_healthy(&self) {
         self.expect("no problem", |status| status.health() == Health::Ok).await;
     }
 
