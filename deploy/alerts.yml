@@ -273,6 +273,14 @@ groups:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value }} s"
           runbook: "runbook.md#disk-slow"
 
+      - alert: DiskHung
+        expr: antiphon_problem{topic="hung disk"} == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "A disk operation on {{ $labels.instance }} has run for more than 20 s"
+          runbook: "runbook.md#disk-hung"
+
       - alert: DiskNearlyFull
         expr: antiphon_disk_free_bytes < 4 * 1024 * 1024 * 1024
         for: 1m

@@ -299,6 +299,22 @@ tests:
               summary: "fra is running, but could not start again"
               runbook: "runbook.md#node-cannot-restart"
 
+  - name: DiskHung fires at once, and ends with its cause
+    interval: 1m
+    input_series:
+      - series: 'antiphon_problem{topic="hung disk", instance="fra"}'
+        values: "_ _ 1 1 stale"
+    alert_rule_test:
+      - { alertname: DiskHung, eval_time: 1m, exp_alerts: [] }
+      - alertname: DiskHung
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: fra, topic: hung disk }
+            exp_annotations:
+              summary: "A disk operation on fra has run for more than 20 s"
+              runbook: "runbook.md#disk-hung"
+      - { alertname: DiskHung, eval_time: 5m, exp_alerts: [] }
+
   - name: BackupAtRisk fires once its cause has lasted
     interval: 1m
     input_series:
