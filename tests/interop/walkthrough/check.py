@@ -176,6 +176,9 @@ class Guides(unittest.TestCase):
     def test_own_certificates_and_load_balancers(self) -> None:
         operator, page = self.operator, self.page
         page.take("If the site will not return")
+        private_network = Page("private-network.md")
+        (restore,) = private_network.section("Restore the first node")
+        page.blocks = private_network.blocks + page.blocks
         operator.internet.start_s3()
         prerequisites = [block for block in page.blocks if block[0] == "Configure the nodes"]
         joining = [block for block in page.blocks if block[0] == "Join the other sites"]
@@ -205,7 +208,8 @@ class Guides(unittest.TestCase):
 
         operator.destroy("sha-n1")
         operator.destroy("iad-n1")
-        restore, *checks = Page("disaster-recovery.md").section("Restore from a backup")
+        restoring = Page("restore.md")
+        checks = restoring.section("3. Check the cluster") + restoring.section("4. Resume")
         operator.follow([*prerequisites, restore, *joining, *checks])
         transcript = self.cli(f"conversation show {chat.chat.conversation_id} --output json")
         self.assertEqual(re.findall(r'"text": "(\d+)"', transcript), [it for it in chat.echoes for _ in range(2)])
