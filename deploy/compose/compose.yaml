@@ -80,7 +80,7 @@ services:
       - ../dashboards:/etc/grafana/dashboards:ro
 
   # The model for semantic search, which starts only with `--profile embeddings`.
-  # See docs/how-to/knowledge-base.md#add-semantic-search.
+  # See docs/how-to/semantic-search.md#add-semantic-search.
   embeddings:
     profiles: [embeddings]
     image: ghcr.io/ggml-org/llama.cpp:server-b9282

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the commands of "Add semantic search" in docs/how-to/knowledge-base.md, and checks that a node and an evaluation
+# Runs the commands of "Add semantic search" in docs/how-to/semantic-search.md, and checks that a node and an evaluation
 # then find paraphrases. If ANTIPHON_TEST_DATA is set, it also checks the figures on real questions.
 #
 # Usage: run.sh ANTIPHON_BINARY
@@ -40,7 +40,7 @@ await() {
 guide() {
     awk -v wanted="$1" '/^## / { inside = ($0 == "## Add semantic search") }
         inside && /^```/ { printing = ($0 == "```sh" && ++count == wanted); next }
-        printing' "$root/docs/how-to/knowledge-base.md"
+        printing' "$root/docs/how-to/semantic-search.md"
 }
 
 # Usage: holds PYTHON_EXPRESSION COMMAND...

@@ -1,4 +1,4 @@
-"""The integrator of the chaos scenario `company-week`, who follows `docs/how-to/http-json.md` with plain grpcio.
+"""The integrator of the chaos scenario `company-week`, who follows `docs/how-to/grpc.md` with plain grpcio.
 
 Usage: LEDGER=SOCKET ANTIPHON_TOKEN=API_KEY python company_week.py TARGET ACCOUNT
 
