@@ -1,6 +1,6 @@
-// Records the README's screenshots and animation from the demo of `antiphon dev`, and writes them to `docs/images`.
+// Records the pictures of the README and the guides from the demo of `antiphon dev`, and writes them to `docs/images`.
 //
-// Usage: npm run media [-- surge failover desk]
+// Usage: npm run media [-- surge failover desk guides]
 //
 // It needs `ffmpeg`, and fonts such as those of Debian's `fonts-inter` and `fonts-noto-cjk`.
 
@@ -55,6 +55,31 @@ const CONVERSATIONS = [
   },
 ];
 const OFFER = { displayName: "Oliver Grant", language: "en", text: "Can I add a night to my stay in Zermatt?" };
+
+/** The guides' screenshots, for each user. `link` is the text of a link to follow on the screen at `path`. */
+const SCREENS = {
+  mia: [
+    { name: "email", path: "/inbox/active", link: "Clara Jensen" },
+    { name: "ticket", path: "/inbox/active", link: "Suitcase did not arrive in Lisbon" },
+    { name: "profile", path: "/customers", link: "Li Wei" },
+    { name: "shifts", path: "/schedule" },
+  ],
+  supervisor: [
+    { name: "wallboard", path: "/wallboard" },
+    { name: "reports", path: "/reports" },
+    { name: "forecast", path: "/forecast" },
+    { name: "schedule", path: "/schedule?site=fra" },
+    { name: "intraday", path: "/schedule/intraday?site=fra" },
+    { name: "surveys", path: "/surveys" },
+    { name: "knowledge", path: "/knowledge" },
+  ],
+  admin: [
+    { name: "queues", path: "/settings/queues" },
+    { name: "channels", path: "/settings/channels" },
+    { name: "sla", path: "/settings/sla" },
+    { name: "import", path: "/settings/import" },
+  ],
+};
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const replyField = (desk) => desk.getByRole("textbox", { name: "Reply", exact: true });
@@ -204,5 +229,29 @@ async function failover({ cluster, newPage }) {
   await checkSize("failover.gif", GIF_BYTES_MAX);
 }
 
+/** Waits until a screen has its data. A panel can start to load when another has finished, so it checks twice. */
+async function waitUntilLoaded(page) {
+  const busy = page.locator('[aria-busy="true"], .skeleton');
+  await page.getByRole("navigation", { name: "Main" }).waitFor();
+  await expect(busy).toHaveCount(0, { timeout: 60_000 });
+  await sleep(2_000);
+  await expect(busy).toHaveCount(0, { timeout: 60_000 });
+}
+
+async function guides({ cluster, newPage }) {
+  await waitForSamples(cluster);
+  for (const [user, screens] of Object.entries(SCREENS)) {
+    const page = await newPage({ viewport: { width: 1366, height: 800 } });
+    await signIn(page, cluster.urls.fra, user, "/settings/preferences", DEMO_PASSWORD);
+    for (const { name, path, link } of screens) {
+      await page.goto(cluster.urls.fra + path);
+      if (link) await page.getByRole("link", { name: link }).first().click();
+      await waitUntilLoaded(page);
+      await saveScreenshot(page, `${name}.png`);
+    }
+    await page.close();
+  }
+}
+
 await mkdir(IMAGES, { recursive: true });
-await runParts({ surge, failover, desk }, { demo: true });
+await runParts({ surge, failover, desk, guides }, { demo: true });
