@@ -1,8 +1,8 @@
 // Redacting a message, and editing and deleting a note.
 
-import { extendRoutingConfig } from "./support/cluster.js";
+import { apiClient, extendRoutingConfig } from "./support/cluster.js";
 import { acceptOffer, goReady, message, transcript } from "./support/desk.js";
-import { expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { PASSWORD, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 import { bodyOf, mailFrom, openRow, rows } from "./support/inbox.js";
 import { button, openMailThread } from "./support/mail-desk.js";
 import { connectChannels } from "./support/simulator.js";
@@ -128,8 +128,32 @@ test("an agent learns that a redaction has not covered a hidden ticket", async (
   await page.getByRole("menuitem", { name: "Redact" }).click();
   await page.getByLabel("Text to remove").fill("swordfish");
   await button(page.getByRole("dialog"), "Redact").click();
-  await expect(page.getByText("The text may remain in a related ticket that you cannot see.")).toBeVisible();
+  await expect(page.getByText("The text may remain in a related ticket that you cannot see")).toBeVisible();
   await expectAccessible(page, "redacted-with-hidden-ticket");
+});
+
+test("an agent who has taken a colleague's ticket is told to ask a supervisor", async ({ page, cluster, team }) => {
+  const { api } = cluster;
+  const { phone, mail } = await connectChannels(cluster, team);
+  await phone(mail, "ann@example.com", "Ann").write("Your colleague was rude", { subject: "Complaint" });
+  await page.setViewportSize(LAPTOP);
+  await signIn(page, cluster.url, team.agent, "/inbox/unassigned");
+  const ticketId = await openRow(page, "Complaint");
+  async function assign(caller, assignee) {
+    const { revision } = (await caller("TicketService/GetTicket", { ticketId })).ticket;
+    await caller("TicketService/UpdateTicket", { requestId: newId(), ticketId, revision, changes: { assignee } });
+  }
+  await assign(api, team.colleague);
+  const { token } = await apiClient(cluster.url)("AuthService/SignIn", { name: team.agent, password: PASSWORD });
+  await assign(apiClient(cluster.url, token), team.agent);
+  await expect(page.getByText("Ben Okafor → Ada Lovelace")).toBeVisible();
+
+  await button(page, "Actions for this email").click();
+  await page.getByRole("menuitem", { name: "Redact" }).click();
+  await page.getByLabel("Text to remove").fill("rude");
+  await button(page.getByRole("dialog"), "Redact").click();
+  await expect(page.getByText("Ask a supervisor to redact the message.")).toBeVisible();
+  await expectAccessible(page, "redaction-refused");
 });
 
 test("a password leaves a live chat on both sides, and the chat goes on", async ({
