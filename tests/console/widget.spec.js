@@ -518,19 +518,24 @@ async function isAccepted(cluster, token) {
   return (await fetch(url, { method: "POST", headers, body: "{}" })).ok;
 }
 
-test("a logout ends a copy of the token, although the page leaves at once", async ({ page, cluster, team }) => {
-  const tokens = copyTokens(page);
-  const widget = await openWidget(page, cluster, team.account);
-  await send(widget, "My secret");
-  await expect(widget.getByText("Your place in line")).toBeVisible();
-  expect(await isAccepted(cluster, tokens[0])).toBe(true);
+for (const isDropped of [false, true]) {
+  const how = isDropped ? "before the frame gets the message" : "at once";
+  test(`a logout ends a copy of the token, although the page leaves ${how}`, async ({ page, cluster, team }) => {
+    const tokens = copyTokens(page);
+    const widget = await openWidget(page, cluster, team.account);
+    await send(widget, "My secret");
+    await expect(widget.getByText("Your place in line")).toBeVisible();
+    expect(await isAccepted(cluster, tokens[0])).toBe(true);
+    const dropMessages = () => addEventListener("message", (event) => event.stopImmediatePropagation(), true);
+    if (isDropped) await widget.locator("body").evaluate(dropMessages);
 
-  await page.evaluate(() => {
-    window.Antiphon.logout();
-    location.href = "about:blank";
+    await page.evaluate(() => {
+      window.Antiphon.logout();
+      location.href = "about:blank";
+    });
+    await expect.poll(() => isAccepted(cluster, tokens[0])).toBe(false);
   });
-  await expect.poll(() => isAccepted(cluster, tokens[0])).toBe(false);
-});
+}
 
 test("a logout ends the tokens of earlier pages after an outage, and spares another device", async ({
   page,

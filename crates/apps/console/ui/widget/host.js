@@ -69,12 +69,25 @@ export async function connectToHost() {
   } catch {
     if (isEmbedded) await (await import("./extras/page-storage.js")).borrowPageStorage();
   }
+  if (isEmbedded) awaitLogout();
   await receiveOptions();
   const { logoutMs = 0, fullScreen } = options.peek();
   forgetBefore(LOGOUT_KEY, logoutMs);
   if (isEmbedded) await Promise.all([keepCopy("localStorage", logoutMs), keepCopy("sessionStorage", logoutMs)]);
   // The panel stays open from page to page, unless it would cover the new page.
   if (isEmbedded && !wasToggled) isOpen.value = !fullScreen && load(OPEN_KEY, false, "sessionStorage");
+}
+
+/** Tells the cluster of a logout while this frame still exists. */
+function awaitLogout() {
+  let isSent = false;
+  listenToHost("logout", () => {
+    isSent = true;
+    revokeNow();
+    tellHost({ type: "loggedOut" });
+  });
+  // Unlike a message, the width that the loader sets at a logout is known at once.
+  addEventListener("pagehide", () => !isSent && innerWidth === 1 && revokeNow());
 }
 
 /** The help center has the frame's origin, and stores a signed-in customer's JWT under the same prefix. @param {string} key */
@@ -125,10 +138,6 @@ async function keepCopy(area, logoutMs) {
 function receiveOptions() {
   return new Promise((resolve) => {
     listenToHost("toggle", ({ open }) => toggle(open === true, true));
-    listenToHost("logout", () => {
-      revokeNow();
-      tellHost({ type: "loggedOut" });
-    });
     listenToHost("configure", (data) => {
       options.value = { ...(!isEmbedded && options.peek()), ...data };
       resolve();

@@ -213,7 +213,8 @@
       if (!isConnected) return restart();
       // The frame tells the cluster before it is replaced, because the page may leave before a new one loads.
       isConnected = false;
-      frame.style.display = "none";
+      // A page that leaves can drop the message, so this width tells the frame too.
+      Object.assign(frame.style, { visibility: "hidden", width: "1px" });
       post({ type: "logout" });
       frameTimer = setTimeout(restart, LOGOUT_WAIT_MS);
     },
