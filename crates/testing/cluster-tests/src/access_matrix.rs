@@ -336,7 +336,7 @@ fn every_rpc_id_field_and_scope_is_part_of_a_chain() {
 #[tokio::test(start_paused = true)]
 async fn no_chain_of_allowed_calls_reaches_a_canary_or_a_credential() {
     let mut matrix = Matrix {
-        stage: Stage::start().await,
+        stage: Stage::start(crate::conversations::slow_heartbeat_options()).await,
         caller: Caller::default(),
         writes: Vec::new(),
         faults: Faults::default(),

@@ -14,16 +14,14 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, SerializeO
 use proto_api::rpc::RpcInfo;
 use proto_api::v1::ErrorReason;
 use public_schemas::SCHEMAS;
-use server::dev::DevCluster;
+use server::dev::{DevCluster, DevOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::attached_files::try_transfer;
-use crate::conversations::{
-    client_of, env_with_running_clock, formed_with, slow_heartbeat_options,
-};
+use crate::conversations::{client_of, env_with_running_clock, formed_with};
 use crate::gate::start_call;
 use crate::stubs::connect_anonymously;
 use crate::time::fast_forward;
@@ -141,9 +139,9 @@ pub(super) struct Center {
 }
 
 impl Center {
-    pub(super) async fn start() -> Self {
+    pub(super) async fn start(options: DevOptions) -> Self {
         let (env, clock) = env_with_running_clock(6301);
-        let dev = formed_with(&env, slow_heartbeat_options()).await;
+        let dev = formed_with(&env, options).await;
         let admin = client_of(&env, &dev.api_addresses()[..1]);
         let channel = connect_anonymously(&env, &dev.nodes()[0]).await;
         Self { env, clock, dev, admin, channel, intercepted: Arc::default() }

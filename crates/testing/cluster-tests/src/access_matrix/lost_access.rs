@@ -31,6 +31,7 @@ use config::Config;
 use keyring::token::TokenPurpose;
 use platform::Env;
 use ring::hmac;
+use server::dev::DevOptions;
 use service_kit::kinds::Kind;
 use ticket_records::digest::Recipient;
 use tokio::time::{Instant, sleep, timeout};
@@ -38,13 +39,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::script::{Script, Step, read_files, split_first_word};
 use super::stage::Stage;
 use crate::attached_files::try_transfer;
-use crate::conversations::slow_heartbeat_options;
+use crate::conversations::{WAIT, slow_heartbeat_options};
 use crate::credentials::current_admin_token;
 
 const HEADING: &str = "## What ends a credential";
 /// The name of the node that is stolen.
 const STOLEN_NODE: &str = "sha-n2";
-/// How long a use may take to show its effect, and a node to become ready.
+/// How long a use may take to show its effect.
 const EFFECT_WAIT: Duration = Duration::from_secs(10);
 /// The time between two attempts. Each node also learns of a response within it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +72,11 @@ impl Table {
     }
 }
 
+/// Gives the nodes data directories that the test can read.
+fn options() -> DevOptions {
+    DevOptions { port: 0, data: Some("/cluster".into()), ..slow_heartbeat_options() }
+}
+
 fn script() -> Script {
     read_files(&["lost_access.txt"])
 }
@@ -86,14 +92,19 @@ fn table_of_credentials_accounts_for_every_token_purpose_and_record_kind() {
     assert_eq!(rows, names_after(&script, "row: "));
     let columns = BTreeSet::from_iter(table.columns.iter().map(String::as_str));
     assert_eq!(columns, names_after(&script, "column: "));
-    assert_eq!(columns, BTreeSet::from_iter(COLUMNS.iter().copied()));
+    for column in columns {
+        let call = format!("check_column({column:?})");
+        assert!(include_str!("lost_access.rs").contains(&call), "no test calls {call}");
+    }
     for row in rows {
         let steps = &script[&format!("row: {row}")];
         assert!(steps.iter().any(|step| step.verb != "from"), "nothing uses {row}");
     }
 
     let purposes = TokenPurpose::ALL.iter().map(|purpose| format!("{purpose:?}"));
-    let kinds = Kind::all().filter(|kind| !kind.module.starts_with("cluster_tests"));
+    let is_fixture =
+        |module: &str| module.starts_with("cluster_tests") || module.contains("::testing");
+    let kinds = Kind::all().filter(|kind| !is_fixture(kind.module));
     let existing = BTreeSet::from_iter(purposes.chain(kinds.map(|kind| kind.name.to_owned())));
     let steps = script.values().flatten().filter(|step| step.verb == "from");
     let placed = steps.flat_map(|step| step.argument.split_whitespace().map(str::to_owned));
@@ -108,46 +119,69 @@ fn table_of_credentials_accounts_for_every_token_purpose_and_record_kind() {
     assert!(stale.is_empty(), "lost_access.txt names {stale:?}, which no longer exist");
 }
 
-/// Declares a test for each column, so that they run in parallel.
-macro_rules! columns {
-    ($($test:ident: $column:literal,)*) => {
-        const COLUMNS: &[&str] = &[$($column,)*];
-
-        $(
-            #[tokio::test(start_paused = true)]
-            async fn $test() {
-                Box::pin(check_column($column)).await;
-            }
-        )*
-    };
+#[tokio::test(start_paused = true)]
+async fn sign_out_ends_what_the_table_says() {
+    check_column("Sign-out").await;
 }
 
-columns! {
-    sign_out_ends_what_the_table_says: "Sign-out",
-    password_change_ends_what_the_table_says: "Password change",
-    second_factor_reset_ends_what_the_table_says: "Second factor reset",
-    password_reset_ends_what_the_table_says: "Password reset",
-    demotion_ends_what_the_table_says: "Demotion",
-    removal_ends_what_the_table_says: "Removal",
-    api_key_revocation_ends_what_the_table_says: "API key revoked",
-    node_removal_ends_what_the_table_says: "Node removed",
-    key_rotation_ends_what_the_table_says: "Key rotated",
-    key_retirement_ends_what_the_table_says: "Key retired",
+#[tokio::test(start_paused = true)]
+async fn password_change_ends_what_the_table_says() {
+    check_column("Password change").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_factor_reset_ends_what_the_table_says() {
+    check_column("Second factor reset").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn password_reset_ends_what_the_table_says() {
+    check_column("Password reset").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn demotion_ends_what_the_table_says() {
+    check_column("Demotion").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn removal_ends_what_the_table_says() {
+    check_column("Removal").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_key_revocation_ends_what_the_table_says() {
+    check_column("API key revoked").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_removal_ends_what_the_table_says() {
+    check_column("Node removed").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_rotation_ends_what_the_table_says() {
+    check_column("Key rotated").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_retirement_ends_what_the_table_says() {
+    check_column("Key retired").await;
 }
 
 async fn check_column(column: &str) {
     let script = script();
-    let mut faults = wrong_cells(&script, column, None).await;
+    let mut faults = Box::pin(wrong_cells(&script, column, None)).await;
     // Using a credential can use it up, so the undoing needs a cluster of its own.
     if let Some(undo) = script.get(&format!("undo: {column}")) {
-        faults.extend(wrong_cells(&script, column, Some(undo)).await);
+        faults.extend(Box::pin(wrong_cells(&script, column, Some(undo))).await);
     }
     assert!(faults.is_empty(), "{column}:\n{}", faults.join("\n"));
 }
 
 /// Takes the response of a column, and describes each credential that defies the table.
 async fn wrong_cells(script: &Script, column: &str, undo: Option<&[Step]>) -> Vec<String> {
-    let mut stage = Stage::start().await;
+    let mut stage = Stage::start(options()).await;
     copy_disk(&mut stage).await;
     let shop = stage.variables.get("shop").unwrap();
     stage.variables.set("shop_address", shop.trim_start_matches("http://"));
@@ -187,7 +221,7 @@ async fn wrong_cells(script: &Script, column: &str, undo: Option<&[Step]>) -> Ve
 
 /// Sets the variables for what a thief can sign with a member's disk.
 async fn copy_disk(stage: &mut Stage) {
-    let dir = server::dev::config(&slow_heartbeat_options(), 0).node.data_dir;
+    let dir = server::dev::config(&options(), 0).node.data_dir;
     let sites = ["sha".to_owned()];
     let secret = BootstrapSecret::create(&stage.center.env, &sites, Some(Path::new(&dir))).await;
     let secret = serde_json::to_value(secret.unwrap()).unwrap();
@@ -251,8 +285,7 @@ async fn call(stage: &mut Stage, step: &Step) -> Result<(), String> {
 }
 
 fn node_config(stage: &Stage, name: &str, token: &str) -> Config {
-    let options = server::dev::DevOptions { port: 0, ..slow_heartbeat_options() };
-    let mut config = server::dev::config(&options, 0);
+    let mut config = server::dev::config(&options(), 0);
     config.node.name = name.to_owned();
     config.node.data_dir = format!("/newcomer/{name}");
     config.cluster.join = vec![stage.center.dev.nodes()[1].addresses().peer.to_string()];
@@ -269,7 +302,7 @@ async fn run_stolen_node(stage: &Stage, token: &str) -> Result<(), String> {
     let starting = server::run(node_config(stage, STOLEN_NODE, token), node_env(stage));
     let node = Box::pin(starting).await.map_err(|error| error.to_string())?;
     let mut ready = node.ready();
-    let is_ready = matches!(timeout(EFFECT_WAIT, ready.wait_for(|ready| *ready)).await, Ok(Ok(_)));
+    let is_ready = matches!(timeout(WAIT, ready.wait_for(|ready| *ready)).await, Ok(Ok(_)));
     node.kill().await;
     if is_ready { Ok(()) } else { Err("the node does not become ready".to_owned()) }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use platform::WallClock as _;
 use platform::memory::ManualClock;
 use prost_reflect::{DynamicMessage, Value};
+use server::dev::DevOptions;
 use service_kit::{DAY_MS, truncate};
 use tokio::time::{Instant, sleep};
 
@@ -92,8 +93,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    pub(super) async fn start() -> Self {
-        let center = Center::start().await;
+    pub(super) async fn start(options: DevOptions) -> Self {
+        let center = Center::start(options).await;
         let mut variables = Variables::default();
         variables.set(&format!("token.{ROOT}"), current_admin_token());
         variables.set("shop", center.start_server().await);
