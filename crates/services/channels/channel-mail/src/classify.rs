@@ -123,8 +123,11 @@ pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     }
 }
 
-/// Returns true if a program wrote a mail, and has not merely relayed a person's.
-pub(crate) fn is_generated(mail: &Part<'_>, kind: Kind, sender: &str) -> bool {
+/// Returns true if a program wrote a mail in answer to another, and has not merely relayed a person's.
+///
+/// Help desks mark their people's new requests as automatic too, so for a mail of [`Kind::Bulk`] that
+/// mark counts only if the mail `answers_ours`.
+pub(crate) fn is_generated(mail: &Part<'_>, kind: Kind, sender: &str, answers_ours: bool) -> bool {
     if kind != Kind::Bulk {
         return kind != Kind::Personal;
     }
@@ -132,7 +135,7 @@ pub(crate) fn is_generated(mail: &Part<'_>, kind: Kind, sender: &str) -> bool {
     // A list marks what it relays, and so does an Exchange rule, which also names its own mailbox.
     let rule_owner = mail.field("X-MS-Exchange-Inbox-Rules-Loop");
     let is_relayed = is_list(mail) || rule_owner.is_some_and(|owner| owner != sender);
-    !is_relayed && has_automatic_header(mail)
+    answers_ours && !is_relayed && has_automatic_header(mail)
 }
 
 fn is_auto_submitted(mail: &Part<'_>) -> bool {

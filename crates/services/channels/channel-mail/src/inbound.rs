@@ -169,13 +169,17 @@ pub(crate) fn message(
     let is_bulk = kind != Kind::Personal
         || is_from_mailbox
         || author.mailbox.address.eq_ignore_ascii_case(own_address);
+    let reply_tokens = reply_tokens(&references, domain(own_address));
+    let answers_ours = !reply_tokens.is_empty()
+        || !content.ticket_references.is_empty()
+        || thread::is_reply_subject(&subject);
     let mut reply_to = sender::reply_to(mail, &author.mailbox, own_address).into_iter();
     Some(InboundMessage {
         provider_id: fingerprint(mail),
         text: if is_empty { subject.clone() } else { content.text },
         files: content.files,
         sent_ms: sent_s.and_then(|s| u64::try_from(s).ok()).unwrap_or(0) * 1000,
-        reply_tokens: reply_tokens(&references, domain(own_address)),
+        reply_tokens,
         mail: Some(Box::new(InboundMail {
             subject,
             to: sender::mailboxes(headers.to()),
@@ -190,7 +194,7 @@ pub(crate) fn message(
             received_ms: received_ms(mail).unwrap_or(0),
             sender_check: author.check,
             is_bulk,
-            is_generated: classify::is_generated(mail, kind, &claimed),
+            is_generated: classify::is_generated(mail, kind, &claimed, answers_ours),
             sending_mailbox: mail.field(MAILBOX_HEADER).unwrap_or_default(),
         })),
         sender: author.mailbox.address,

@@ -119,16 +119,18 @@ fn mail_from_lists_and_programs_is_delivered_as_bulk() {
 }
 
 #[test]
-fn programs_mail_is_told_from_a_persons_that_a_program_has_relayed() {
-    let generated = "Auto-Submitted: auto-generated";
+fn programs_answer_differs_from_a_request_that_a_program_has_sent() {
+    let generated = &*format!("Auto-Submitted: auto-generated\nIn-Reply-To: <{SENT}>");
     for (headers, is_generated) in [
         (generated, true),
+        ("Auto-Submitted: auto-generated", false),
+        ("X-Auto-Response-Suppress: All\nReferences: <case-7@example.org>", false),
         ("Auto-Submitted: auto-replied", true),
-        ("Precedence: bulk", true),
+        ("Precedence: bulk\nSubject: Re: Parcel", true),
         ("Subject: Automatic reply: Parcel", true),
         (&format!("{generated}\nX-MS-Exchange-Inbox-Rules-Loop: Ann@example.org"), true),
         (&format!("{generated}\nX-MS-Exchange-Inbox-Rules-Loop: help@acme.test"), false),
-        ("List-ID: <support.acme.test>\nPrecedence: bulk", false),
+        ("List-ID: <support.acme.test>\nPrecedence: bulk\nSubject: Re: Parcel", false),
         ("X-Auto-Response-Suppress: DR, OOF, AutoReply", false),
         ("Return-Path: <>", false),
         ("Auto-Submitted: no", false),
