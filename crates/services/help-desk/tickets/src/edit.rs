@@ -612,7 +612,7 @@ impl<'a> Edit<'a> {
         self.conclude_undo(before.as_ref());
         self.settle_clock();
         let release_ms = self.plan_release(before.as_ref());
-        self.conclude_taking();
+        self.conclude_taking(before.as_ref());
         self.plan_conversations();
         self.plan_mail();
         let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };

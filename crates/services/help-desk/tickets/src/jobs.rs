@@ -185,6 +185,8 @@ impl Jobs {
             let user = user.filter(|user| edit.may_remind(user));
             move_follow_up(edit, job.number, TicketFollowUpState::Started);
             if !edit.ticket.is_workable() && edit.require_editable().is_ok() {
+                // The user may have scheduled this in order to get a colleague's ticket.
+                edit.non_owner = user.clone().filter(|user| edit.ticket.is_held_by_other(user));
                 edit.reopen();
                 edit.apply(&TicketChanges { assignee: user.clone(), ..TicketChanges::default() });
             }

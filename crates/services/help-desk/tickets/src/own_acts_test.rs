@@ -1,6 +1,7 @@
 //! Tests that staff gain no right from a condition that they have brought about themselves.
 
 use proto_api::v1::ErrorReason::{self, NotFound, PermissionDenied};
+use proto_api::v1::Priority;
 use service_kit::{DAY_MS, SenderRisk};
 
 use crate::fixture_test::{FELIX, FOREIGN_QUEUE, Fixture, GRACE};
@@ -104,6 +105,43 @@ async fn agent_redacts_in_a_ticket_that_they_take_from_no_one() {
     assign(&fixture, FELIX, &id, "").await;
     assign(&fixture, GRACE, &id, GRACE).await;
     assert_eq!(redact(&fixture, &id).await, Ok(false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn follow_up_that_takes_a_colleagues_ticket_allows_no_redaction() {
+    let fixture = Fixture::start();
+    let id = colleagues_ticket(&fixture).await;
+    fixture.pass(1).await;
+    assert_eq!(fixture.move_to(&id, TicketStatus::Pending).await.status(), TicketStatus::Pending);
+    let follow_up = ScheduleFollowUpRequest {
+        ticket_id: id.clone(),
+        user: GRACE.to_owned(),
+        due_wall_ms: fixture.service.context.now_ms(),
+        note: "Mine".to_owned(),
+        ..Default::default()
+    };
+    fixture.call(GRACE, follow_up).await.unwrap();
+    fixture.pass(1).await;
+    assert_eq!(fixture.ticket(&id).await.assignee, GRACE);
+    assert_eq!(redact(&fixture, &id).await, Err(PermissionDenied));
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_that_can_free_a_colleagues_ticket_later_allows_no_redaction_but_a_note_does() {
+    for (is_change, expected) in [(true, Err(PermissionDenied)), (false, Ok(false))] {
+        let fixture = Fixture::start();
+        let id = colleagues_ticket(&fixture).await;
+        update(&fixture, GRACE, &id, |request| {
+            request.comment = comment("Hurry", false);
+            if is_change {
+                request.changes = changes(|changes| changes.set_priority(Priority::Urgent));
+            }
+        })
+        .await;
+        fixture.pass(7 * DAY).await;
+        assert!(fixture.ticket(&id).await.released);
+        assert_eq!(redact(&fixture, &id).await, expected, "{is_change}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

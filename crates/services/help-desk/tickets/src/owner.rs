@@ -3,8 +3,8 @@
 //! Invariant: only a person, a rule or the [absence policy](crate::absence) changes the assignee.
 //! An accept, a pick and a transfer are a person's acts. A lost session is not.
 //!
-//! Invariant: a user who ends a colleague's hold on a ticket, by any change or by a rule that the
-//! change runs, is in `TicketRecord.taken_by` from the same commit on.
+//! Invariant: a user who changes a colleague's ticket is in `TicketRecord.taken_by` from the same
+//! commit on. Any change can end the colleague's hold later, through a timed rule or a release.
 
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
@@ -14,7 +14,7 @@ use ticket_records::model::{push_recent, user_of};
 
 use crate::edit::{Actor, Edit, INVOLVED_MAX, require_editable};
 use crate::follow::{is_declined, taken};
-use crate::v1::{self, ActorKind, NotificationKind, TicketChanges, TicketStatus};
+use crate::v1::{self, ActorKind, NotificationKind, Ticket, TicketChanges};
 use crate::{Service, Shared};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
@@ -76,10 +76,11 @@ impl Edit<'_> {
         }
     }
 
-    /// Records it if this edit has taken the ticket from a colleague, and has given it to no other.
-    pub(crate) fn conclude_taking(&mut self) {
+    /// Records it if this edit has changed a colleague's ticket. A note alone changes nothing.
+    pub(crate) fn conclude_taking(&mut self, before: Option<&Ticket>) {
         let Some(user) = self.non_owner.take() else { return };
-        if self.ticket.status() == TicketStatus::Merged || !self.ticket.is_held_by_other(&user) {
+        let has_changed = before.is_some_and(|before| before.revision != self.ticket.revision);
+        if has_changed || !self.ticket.is_held_by_other(&user) {
             self.mark_taken_by(&user);
         }
     }
