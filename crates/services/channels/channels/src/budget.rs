@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use requests::budget::CustomerBudget;
-use service_kit::HOUR_MS;
+use service_kit::{FILE_BYTES_MAX, HOUR_MS};
 
 /// The requests that one sender may start in an hour.
 pub(crate) const REQUESTS_PER_SENDER: usize = 20;
@@ -27,6 +27,16 @@ const REQUEST_BYTES_MIN: u64 = 200 << 20;
 const CHARGES_MAX: usize = 50_000;
 /// The hours that are remembered. Messages arrive roughly in order.
 const HOURS_MAX: usize = 2;
+
+/// Returns the requests that an account allows in an hour, given its setting.
+fn requests_limit(requests_max: u32) -> usize {
+    if requests_max == 0 { REQUESTS_PER_ACCOUNT } else { requests_max as usize }
+}
+
+/// Returns the factor by which an account's setting multiplies the budgets of each sender.
+fn scale(requests_max: u32) -> usize {
+    (requests_limit(requests_max) / REQUESTS_PER_ACCOUNT).max(1)
+}
 
 /// One inbound message.
 #[derive(Debug, Clone)]
@@ -113,6 +123,18 @@ impl Budget {
         }
         self.hours.entry(hour).or_default().charge(charge, requests_max, is_known, &self.bytes)
     }
+
+    /// Returns true if a sender's budget has room for a file whose size is not known yet.
+    pub(crate) fn has_room_for_download(&self, sender: &str, requests_max: u32) -> bool {
+        let bytes = (FILE_BYTES_MAX / scale(requests_max)) as u64;
+        let files = &self.bytes.files;
+        files.charge("", sender, bytes).inspect(|()| files.refund("", sender, bytes)).is_ok()
+    }
+
+    /// Counts a file that was downloaded. Returns false if concurrent ones have taken its room.
+    pub(crate) fn count_download(&self, sender: &str, bytes: u64, requests_max: u32) -> bool {
+        self.bytes.files.charge("", sender, bytes / scale(requests_max) as u64).is_ok()
+    }
 }
 
 impl Hour {
@@ -136,8 +158,8 @@ impl Hour {
             charge.new_thread = None;
         }
         let is_request = charge.new_thread.is_some();
-        let limit = if requests_max == 0 { REQUESTS_PER_ACCOUNT } else { requests_max as usize };
-        let scale = (limit / REQUESTS_PER_ACCOUNT).max(1);
+        let limit = requests_limit(requests_max);
+        let scale = scale(requests_max);
         let own_requests = earlier.iter().filter(|other| other.new_thread.is_some()).count();
         if earlier.len() >= MESSAGES_PER_SENDER * scale
             || (is_request && own_requests >= REQUESTS_PER_SENDER * scale)

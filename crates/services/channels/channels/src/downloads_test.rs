@@ -53,6 +53,22 @@ async fn file_that_is_missing_once_arrives_with_its_message() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn downloads_count_against_the_senders_daily_budget() {
+    let node = Fixture::start().await;
+    let content = FileContent::Remote("m1".to_owned());
+    let video = InboundFile { name: "a.mp4".to_owned(), content, content_id: String::new() };
+    let message = InboundMessage { files: vec![video; 11], ..written("eve", "look") };
+    node.post(CHAT, "signed", vec![Event::Message(message)]).await;
+
+    // Each has 24 MiB.
+    assert_eq!(downloads(&node), 10);
+    let remark = "a.mp4 was not accepted: the sender has used up their daily budget for files";
+    assert!(node.texts("c1-1")[0].contains(remark), "{:?}", node.texts("c1-1"));
+    send_photo(&node, "ann").await;
+    assert_eq!(downloads(&node), 11);
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_file_delays_its_text_for_less_than_any_providers_timeout() {
     let node = Fixture::start().await;
     node.world.provider(CHAT, |provider| provider.download_time = Duration::from_secs(20));

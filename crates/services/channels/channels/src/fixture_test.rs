@@ -200,7 +200,8 @@ impl service_kit::Files for World {
         if name.ends_with(".exe") {
             return Err(refusal(ErrorReason::NotAllowed, "the type is not allowed"));
         }
-        Ok(api::Attachment { id: name.to_owned(), ..Default::default() })
+        let size_bytes = if name.ends_with(".mp4") { 24 << 20 } else { 0 };
+        Ok(api::Attachment { id: name.to_owned(), size_bytes, ..Default::default() })
     }
 
     async fn put_mail(

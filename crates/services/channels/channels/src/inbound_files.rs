@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::compose::KEPT_BYTES_MAX;
 use crate::held::asked_delay;
 use crate::relay::from_refusal;
+use crate::screening::budget_key;
 use crate::service::Service;
+use crate::settings::is_listed;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, FileReference, Incoming};
 
@@ -295,6 +297,18 @@ impl Service {
                 return Ok(store.put_inbound(&owner, &file.name, bytes.clone(), is_mail).await?);
             }
         };
+
+        // Screening has counted the files that came with the message, but not those to download.
+        let settings = self.settings(&incoming.account);
+        let is_exempt = is_mail || is_listed(&settings.allowed_senders, &incoming.sender);
+        let local = self.local(&incoming.account);
+        let sender = budget_key(incoming);
+        let requests_max = settings.requests_per_hour;
+        if !is_exempt && !local.budget.lock().has_room_for_download(&sender, requests_max) {
+            let reason = "the sender has used up their daily budget for files";
+            return Err(FileFailure::Refused(reason.to_owned()));
+        }
+
         let download = Download {
             reference,
             name: file.name.clone(),
@@ -309,7 +323,11 @@ impl Service {
         }
         let call = self.call_provider(&incoming.account, Action::Download(download), attempt);
         let encoded = timeout_at(deadline, call).await.map_err(|_| late())??;
-        Attachment::decode(&*encoded).map_err(|error| FileFailure::NotStored(error.to_string()))
+        let stored = Attachment::decode(&*encoded)
+            .map_err(|error| FileFailure::NotStored(error.to_string()))?;
+        // The file is stored by now, so it is kept even if it no longer fits.
+        local.budget.lock().count_download(&sender, stored.size_bytes, requests_max);
+        Ok(stored)
     }
 
     /// Makes `owner` the owner of a message's files, by giving them a copy of each one.

@@ -39,6 +39,12 @@ fn size_bytes(message: &InboundMessage) -> u64 {
     original.max(message.text.len() + files.sum::<usize>()) as u64
 }
 
+/// Returns the name under which a message counts against its sender's budgets.
+pub(crate) fn budget_key(incoming: &Incoming) -> String {
+    // Forged mail must not use up the budget of the customer that it names.
+    hash(&[&without_alias(&incoming.sender), &incoming.is_unproven_mail().to_string()])
+}
+
 /// Returns the ID of the [`DedupMarker`], in the account's cell, of a message that was screened out.
 fn screened_id(incoming: &Incoming) -> String {
     hash(&[&incoming.id, "screened"])
@@ -130,10 +136,8 @@ impl Service {
         }
         let now_ms = self.context.now_ms();
         let arrived_ms = message.mail.as_ref().map_or(message.sent_ms, |mail| mail.received_ms);
-        // Forged mail must not use up the budget of the customer that it names.
-        let is_unproven = incoming.is_unproven_mail();
         let charge = Charge {
-            sender: hash(&[&without_alias(&incoming.sender), &is_unproven.to_string()]),
+            sender: budget_key(incoming),
             message_id: incoming.id.clone(),
             bytes: size_bytes(message),
             text_bytes: incoming.text.len() as u64,
