@@ -22,7 +22,7 @@ test("a customer over their budget is told so, and keeps their text", async ({ p
   };
   await expect.poll(write, { intervals: [50], timeout: 60_000 }).toBe("customer");
 
-  const text = "b".repeat(60_000);
+  const text = "b".repeat(65_000);
   await send(widget, text);
   await expect(widget.getByText("You have reached your daily limit for messages")).toBeVisible();
   await expect(widget.getByRole("textbox", { name: "Message" })).toHaveValue(text);

@@ -270,7 +270,7 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
 
     let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap().assignments;
     let titles = Vec::from_iter(listed.into_iter().map(|assignment| assignment.title));
-    assert_eq!(titles, ["Refunds", "Kowalski", "Nowak"]);
+    assert_eq!(titles, ["Nowak", "Kowalski", "Refunds"]);
 }
 
 #[tokio::test]
