@@ -47,6 +47,10 @@ pub(crate) async fn record(
         history.changed_generation = after.generation;
     }
     if is_removal || is_demotion {
+        // Only a reset of the password casts doubt on an address that the person chose themselves.
+        if after.own_email_generation.is_some_and(|chosen| !history.ends_shared(chosen)) {
+            after.own_email_generation = Some(after.generation);
+        }
         history.reset_generation = after.generation;
     }
     transaction.put(&history);

@@ -468,3 +468,19 @@ async fn removed_admin_keeps_neither_a_key_nor_a_link_for_a_colleague() {
     choose(&node, &admin_link(&node, "ann").await, NEW_PASSWORD).await.unwrap();
     assert_eq!(node.refusal(&session), Some(Unauthenticated));
 }
+
+#[tokio::test(start_paused = true)]
+async fn demoted_or_restored_person_still_gets_a_link_at_the_address_that_they_chose() {
+    let (node, _mailbox) = start_with_mailbox().await;
+    let (session, _) = admin_with_key(&node).await;
+    node.add_user("bob", Role::Admin).await;
+    let update = v1::UpdateUserRequest { name: "ann".into(), ..Default::default() };
+    let email = "ann@example.net".to_owned();
+    node.call_as(Some(&session), v1::UpdateUserRequest { email, ..update.clone() }).await.unwrap();
+
+    node.call(v1::UpdateUserRequest { role: Role::Supervisor.into(), ..update }).await.unwrap();
+    assert!(forgot(&node, "ann@example.net").await.is_some());
+    node.call(v1::DisableUserRequest { name: "ann".into(), ..Default::default() }).await.unwrap();
+    node.call(v1::EnableUserRequest { name: "ann".into(), ..Default::default() }).await.unwrap();
+    assert!(forgot(&node, "ann@example.net").await.is_some());
+}
