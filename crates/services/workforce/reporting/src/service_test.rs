@@ -679,6 +679,22 @@ async fn subscription_pauses_after_a_reset_of_its_editors_password() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn subscription_stops_without_its_editor_although_its_owner_stays() {
+    let fixture = Fixture::start(64);
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    let store = &fixture.context.store;
+    let group = service_kit::CONTROL_GROUP;
+    let read = async || store.get::<Subscription>(group, "Daily").await.unwrap().unwrap().value;
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&Subscription { editor: "tom".to_owned(), ..read().await });
+    store.commit(group, writes).await.unwrap();
+
+    fixture.pass(18 * HOUR_MS).await;
+    assert!(read().await.last_error.contains("lost access to this report"));
+    assert!(fixture.memory.outbox().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn restored_cluster_sends_no_scheduled_report() {
     let fixture = Fixture::start(64);
     let mut pause = service_kit::Transaction::default();
