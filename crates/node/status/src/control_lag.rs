@@ -3,7 +3,8 @@
 //! Only what a peer has *applied* counts. An entry that halts every replica, or a control group
 //! without a quorum, leaves the nodes level, and they keep serving staff.
 //!
-//! Invariant: an announcement is never forgotten. A node that then loses its peers stays behind.
+//! Invariant: neither losing its peers nor a restart gives a node more time. An announcement is never
+//! forgotten, and is due at once until the replica has caught up after a start.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ pub struct ControlLag {
 }
 
 impl ControlLag {
-    /// Watches whether the replica lacks an entry that a peer announced 30 s ago.
+    /// Watches whether the replica lacks an entry that a peer has announced, and that is due.
     pub fn subscribe(&self) -> watch::Receiver<bool> {
         self.is_behind.subscribe()
     }
@@ -38,9 +39,16 @@ impl ControlLag {
         self.announcements.lock().add(Instant::now(), index);
     }
 
-    /// Publishes whether a replica that has applied the log up to `applied` is behind.
-    pub(crate) fn compare(&self, applied: u64) {
-        let is_behind = applied < self.announcements.lock().due_index(Instant::now());
+    /// Returns true if a replica at `applied` lacks an entry that was announced [`LAG_MAX`] ago.
+    pub(crate) fn is_overdue(&self, applied: u64) -> bool {
+        applied < self.announcements.lock().due_index(Instant::now())
+    }
+
+    /// Publishes whether a replica at `applied` is behind. Only one that `is_following` its leader gets
+    /// time to apply an entry. Any other may have lacked it for days.
+    pub(crate) fn compare(&self, applied: u64, is_following: bool) {
+        let is_behind = self.is_overdue(applied)
+            || (!is_following && self.announcements.lock().has_recent_above(applied));
         self.is_behind.send_if_modified(|known| std::mem::replace(known, is_behind) != is_behind);
     }
 }
@@ -56,6 +64,10 @@ struct Announcements {
 impl Announcements {
     fn add(&mut self, now: Instant, index: u64) {
         self.recent.push_back((now, index));
+    }
+
+    fn has_recent_above(&self, applied: u64) -> bool {
+        self.recent.iter().any(|(_, index)| *index > applied)
     }
 
     fn due_index(&mut self, now: Instant) -> u64 {

@@ -47,7 +47,7 @@ const SHUTTING_DOWN: &str = "the node is shutting down";
 /// The problem reported by a node that started while the control group had no quorum.
 const CONTROL_NOT_SYNCED: &str = "no contact with a control group quorum since startup, so this node cannot tell whether a cell was abandoned";
 /// The problem reported by a node that lacks changes which its peers have applied.
-const CONTROL_BEHIND: &str = "the local replica of the control group has been behind other nodes for 30 s, so this node \
+const CONTROL_BEHIND: &str = "the local replica of the control group is behind other nodes, so this node \
  refuses staff and API keys";
 /// The problem reported by a node through which no work succeeds.
 const NO_WORKING_CELL: &str = "no cell has confirmed a read through this node in the last 30 s";
@@ -134,8 +134,12 @@ impl ReadinessMonitor {
             let advice = "check the disk and the kernel's log";
             self.problems.set("hung disk", stall.map(|stall| format!("{stall}; {advice}")));
 
-            self.control_lag.compare(self.group.status().applied);
-            let lag = self.control_lag.is_behind().then(|| CONTROL_BEHIND.to_owned());
+            let is_following = self.control_sync.pending_group().is_none()
+                && self.group.halted().borrow().is_none();
+            let applied = self.group.status().applied;
+            self.control_lag.compare(applied, is_following);
+            // Every node is behind for a moment after it starts, which needs no attention.
+            let lag = self.control_lag.is_overdue(applied).then(|| CONTROL_BEHIND.to_owned());
             self.problems.set("control behind", lag);
 
             self.timer_clock.wait_for_poll(POLL_INTERVAL).await;

@@ -5,8 +5,11 @@ use std::time::Duration;
 use auth::v1 as users;
 use bytes::Bytes;
 use client::Client;
-use client::api::{GetRoutingConfigRequest, GetStatusRequest, Role, SetLogLevelRequest};
+use client::api::{
+    DropSpooledMessageRequest, GetRoutingConfigRequest, GetStatusRequest, Role, SetLogLevelRequest,
+};
 use cluster_keys::v1::CreateJoinTokenRequest;
+use config::Config;
 use platform::{Env, memory};
 use proto_api::rpc::{Rpc, encode};
 use server::Node;
@@ -18,9 +21,10 @@ use tonic::Code;
 use crate::blocked_traffic::{Firewall, Traffic};
 use crate::conversations::{client_of, formed};
 use crate::credentials::current_admin_token;
-use crate::dev_cluster::{join_second_node, status};
+use crate::dev_cluster::{prepare_node_at, status};
 use crate::gate::{PASSWORD, final_error, sign_up, start_call};
 use crate::metrics::http_get;
+use crate::recover::start_and_wait_ready;
 use crate::stubs::{connect_anonymously, opening};
 
 /// How long a node may trust its replica after a change that it has missed.
@@ -34,6 +38,8 @@ struct Company {
     /// An admin at a sound node.
     admin: Client,
     node: Node,
+    /// What that node starts from.
+    machine: (Config, Env),
     firewall: Firewall,
     /// The token of the admin `mallory`.
     token: String,
@@ -46,7 +52,8 @@ impl Company {
         let env = memory::env(seed);
         let dev = formed(&env, false).await;
         let (firewall, filtered) = Firewall::around(&env);
-        let node = join_second_node(&filtered, &dev).await;
+        let machine = prepare_node_at(&filtered, &dev, 0, STALE);
+        let node = start_and_wait_ready(&machine.1, machine.0.clone()).await.unwrap();
         let admin = client_of(&env, &dev.api_addresses()[..1]);
         sign_up(&admin, "olga", Role::Admin).await;
         let token = sign_up(&admin, "mallory", Role::Admin).await;
@@ -57,7 +64,7 @@ impl Company {
         };
         let key = admin.call(create).await.unwrap().key;
         sleep(Duration::from_secs(1)).await;
-        Self { env, _dev: dev, admin, node, firewall, token, key }
+        Self { env, _dev: dev, admin, node, machine, firewall, token, key }
     }
 
     async fn disable_mallory(&self) -> users::DisableUserResponse {
@@ -169,6 +176,33 @@ async fn admin_who_disables_their_own_account_also_removes_their_agent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_built_in_admin_destroys_anything_at_an_isolated_node() {
+    let company = Company::start(728).await;
+    company.firewall.block(&[Traffic::Consensus, Traffic::Forwarding]);
+    company.disable_mallory().await;
+
+    // The request names no message, so it is invalid once it has passed the gate.
+    let drop = DropSpooledMessageRequest::default;
+    assert_eq!(company.attempt(&company.token, drop()).await, Code::Unavailable);
+    assert_eq!(company.attempt(&current_admin_token(), drop()).await, Code::InvalidArgument);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_gives_a_node_that_is_behind_no_more_time() {
+    let mut company = Company::start(729).await;
+    company.firewall.block(&[Traffic::Consensus]);
+    company.disable_mallory().await;
+    company.node.kill().await;
+
+    let (config, env) = company.machine.clone();
+    company.node = server::run(config, Env { random: env.random.fork(), ..env }).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    for token in [&company.token, &current_admin_token()] {
+        assert_eq!(company.attempt(token, users::GetIdentityRequest {}).await, Code::Unavailable);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn invitation_of_a_disabled_admin_fails_at_a_node_that_has_missed_it() {
     let company = Company::start(723).await;
     let invite = users::InviteUsersRequest {
@@ -240,7 +274,8 @@ async fn node_that_is_behind_serves_only_customers_and_the_status() {
     let problems = status(&company.env, &company.node).await.problems;
     let is_named = |problem: &String| problem.contains(STALE) && problem.contains("refuses staff");
     assert!(problems.iter().any(is_named), "{problems:?}");
-    assert_eq!(company.readiness().await.0, 503);
+    let mut ready = company.node.ready();
+    timeout(Duration::from_secs(1), ready.wait_for(|ready| !ready)).await.unwrap().unwrap();
 
     // The node does not forget what it has heard when its peers fall silent.
     company.firewall.block(&[Traffic::Consensus, Traffic::Forwarding]);
@@ -250,7 +285,6 @@ async fn node_that_is_behind_serves_only_customers_and_the_status() {
     assert_eq!(company.attempt(&current_admin_token(), GetStatusRequest {}).await, Code::Ok);
 
     company.firewall.block(&[]);
-    let mut ready = company.node.ready();
     timeout(TRUST_TIME, ready.wait_for(|ready| *ready)).await.unwrap().unwrap();
     assert_eq!(company.attempt(&company.token, list()).await, Code::Unauthenticated);
     assert_eq!(company.attempt(&company.key, list()).await, Code::Ok);

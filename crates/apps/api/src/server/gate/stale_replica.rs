@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use ports::Reauthorization;
 use proto_api::rpc::{Rpc as _, RpcInfo};
-use proto_api::v1::{GetStatusRequest, Principal, Refusal, Role};
+use proto_api::v1::{
+    EndDrillRequest, GetStatusRequest, Principal, Refusal, ReloadConfigRequest, Role,
+    SetLogLevelRequest, VerifyCellRequest,
+};
 use requests::errors::control_behind;
 use requests::limits::UNARY_DEADLINE;
 
@@ -19,6 +22,13 @@ use super::{AccessControl, denial};
 /// The services with writes that act on a node or sign a token, and store nothing.
 const OPERATOR_SERVICES: [&str; 2] =
     ["/antiphon.api.v1.ClusterService/", "/antiphon.keys.v1.KeyService/"];
+/// Those of their writes that help with an outage, and that neither destroy nor grant anything.
+const HARMLESS_WRITES: [&str; 4] = [
+    EndDrillRequest::PATH,
+    ReloadConfigRequest::PATH,
+    SetLogLevelRequest::PATH,
+    VerifyCellRequest::PATH,
+];
 const USER_SERVICE: &str = "/antiphon.auth.v1.UserService/";
 /// How long an operator's call waits for the control leader before it proceeds without a barrier.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
@@ -36,20 +46,28 @@ impl AccessControl {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EarlyBarrier {
     None,
-    /// An operator needs these calls to repair a control group that has no leader.
+    /// For an operator who has to repair a cluster whose control group has no leader.
     IfLeaderAnswers,
-    /// The handler judges a credential in the request, such as a link from an admin, by the replica.
+    /// A node that is cut off cannot know whom the cluster has removed.
     Required,
 }
 
 impl EarlyBarrier {
-    fn of(rpc: &RpcInfo) -> Self {
+    fn of(rpc: &RpcInfo, writer: Option<&Writer>) -> Self {
+        // These handlers judge a credential in the request, such as an admin's link, by the replica.
         if rpc.public && rpc.path.starts_with(USER_SERVICE) {
-            Self::Required
-        } else if OPERATOR_SERVICES.iter().any(|service| rpc.path.starts_with(service)) {
+            return Self::Required;
+        }
+        if !OPERATOR_SERVICES.iter().any(|service| rpc.path.starts_with(service)) {
+            return Self::None;
+        }
+
+        // A built-in admin has no account to lose.
+        let is_built_in = writer.is_some_and(|writer| writer.principal.is_built_in());
+        if is_built_in || HARMLESS_WRITES.contains(&rpc.path) {
             Self::IfLeaderAnswers
         } else {
-            Self::None
+            Self::Required
         }
     }
 }
@@ -102,7 +120,7 @@ impl AdmittedWrite {
         handling: F,
     ) -> Result<F::Output, Refusal> {
         let Self { rpc, writer } = self;
-        let barrier = EarlyBarrier::of(rpc);
+        let barrier = EarlyBarrier::of(rpc, writer.as_ref());
         let control = &access.control_barrier;
         let is_current = match barrier {
             EarlyBarrier::None => true,
