@@ -122,7 +122,7 @@ impl Directory {
     pub(crate) async fn wait_for_path(&self, node: u64, is_wanted: impl Fn(PeerPath) -> bool) {
         let mut paths = self.paths.subscribe();
         let found = paths.wait_for(|paths| paths.get(&node).copied().is_some_and(&is_wanted));
-        // The wait cannot fail, because `self` holds the sender.
+        // tidy: allow(dropped-error) the wait cannot fail, because `self` holds the sender
         drop(found.await);
     }
 

@@ -115,7 +115,7 @@ pub struct RunningGroup {
     leadership: watch::Receiver<Leadership>,
     maintenance: GroupMaintenance,
     repairs: Repairs,
-    _tasks: [AbortOnDrop<()>; 5],
+    _tasks: [AbortOnDrop<()>; 6],
 }
 
 impl Host {
@@ -214,11 +214,14 @@ async fn start(
     let election_task =
         election_priority::run(raft.clone(), shared.clone(), group_log.clone(), host.clone());
     let heartbeat_task = heartbeats::run(raft.clone(), host.clone());
+    let voters = PeerClientFactory::new(host.transport.clone(), spec.group.0);
+    let deposed_task = crate::deposed::run(raft.clone(), voters, group_log.clone(), host.clone());
     let executor = host.transport.env.raft.clone();
     let tasks = [
         executor.spawn("raft-leadership", leadership_task),
         executor.spawn("raft-succession", election_task),
         executor.spawn("raft-heartbeats", heartbeat_task),
+        executor.spawn("raft-deposed", deposed_task),
         executor.spawn("raft-table", table_task),
         executor.spawn("raft-upkeep", maintenance.clone().run()),
     ];

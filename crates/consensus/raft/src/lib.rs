@@ -14,6 +14,7 @@ mod checkpoint;
 #[cfg(test)]
 mod cluster_test;
 mod commit_history;
+mod deposed;
 mod dial;
 mod directory;
 mod election_priority;

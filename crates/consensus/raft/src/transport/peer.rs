@@ -59,6 +59,11 @@ impl PeerClientFactory {
         }
     }
 
+    /// Returns a client for heartbeats and votes.
+    pub(crate) fn signals(&self, target: u64) -> PeerClient {
+        self.peer(target, AppendMode::AsHeartbeats)
+    }
+
     fn peer(&self, target: u64, appends: AppendMode) -> PeerClient {
         PeerClient {
             transport: self.transport.clone(),
@@ -90,7 +95,7 @@ impl RaftNetworkFactory<Types> for PeerClientFactory {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &Member) -> PeerClient {
-        self.peer(target, AppendMode::AsHeartbeats)
+        self.signals(target)
     }
 }
 
