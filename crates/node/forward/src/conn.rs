@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -81,6 +81,8 @@ pub(super) struct ForwardConn {
     /// Signals the link's task to close the connection.
     pub(super) close_requested: Notify,
     pub(super) path: PeerPath,
+    /// Set while this connection works, but the peer can be dialed on no path.
+    pub(super) is_last: AtomicBool,
     /// How long the exchange of hellos took.
     pub(super) round_trip: Duration,
     /// The nodes to which the peer was directly connected at its last heartbeat.
@@ -102,6 +104,7 @@ impl ForwardConn {
             last_call_id: AtomicU64::new(0),
             close_requested: Notify::new(),
             path,
+            is_last: AtomicBool::new(false),
             round_trip,
             direct_peers: Mutex::default(),
         })

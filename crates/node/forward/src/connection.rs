@@ -27,7 +27,7 @@ use super::link::{FRAME_BYTES_MAX, LinkIdentity, endpoint};
 const OUT_FRAMES_MAX: usize = 4_096;
 /// Timeout for each of dialing, the TLS handshake and the exchange of hellos. Each takes one round
 /// trip of up to 250 ms, or another after packet loss.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a connection that was replaced checks whether its last call has ended.
 const RETIRE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

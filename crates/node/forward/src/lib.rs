@@ -40,6 +40,7 @@ mod splice_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use control_state::ControlStateWatch;
@@ -260,6 +261,14 @@ impl Forwarder {
     pub fn direct_peers(&self) -> Vec<u64> {
         let direct = self.paths().into_iter().filter(|(_, path)| *path == PeerPath::Direct);
         direct.map(|(peer, _)| peer).collect()
+    }
+
+    /// Returns the connected nodes to which no further connection can be opened, on any path.
+    pub fn undialable_peers(&self) -> Vec<u64> {
+        let is_last = |conn: Arc<ForwardConn>| conn.is_last.load(Ordering::Relaxed);
+        let links = self.shared.links.lock();
+        let found = links.iter().filter(|(_, link)| link.conn().is_some_and(is_last));
+        found.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns the node to which the next call for `group` would go. That is its leader, unless the

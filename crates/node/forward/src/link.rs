@@ -4,8 +4,8 @@
 //! The link keeps dialing the peer directly. Meanwhile, it asks for a splice at a third node whose
 //! heartbeats say that it reaches the peer. A dead peer is on no such list, so it costs no splices.
 //!
-//! Invariant: a connection that works is closed only to return to a direct link that works. See
-//! `connection` for the handshake, and `raft::PeerDialer` for the splice.
+//! Invariant: a connection that works is closed only once another has replaced it. See `connection`
+//! for the handshake, and `raft::PeerDialer` for the splice.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::conn::ForwardConn;
-use super::connection::Connection;
+use super::connection::{Connection, STEP_TIMEOUT};
 
 /// Maximum frame size: the largest API response, and room for its envelope.
 pub const FRAME_BYTES_MAX: usize = requests::limits::SEND_BYTES_MAX + 1024 * 1024;
@@ -42,6 +42,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The time between choosing a third node and asking it. It covers the longest backoff with its
 /// jitter, so a peer that has just restarted is first reached directly.
 const SPLICE_DELAY: Duration = BACKOFF_MAX.saturating_mul(2);
+/// How often a link checks that its peer can still be dialed. A firewall usually blocks only new
+/// connections, which Raft needs after the next change of leader.
+pub const DIAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a direct link that has failed must work before connections return to it.
 pub const PROBATION: Duration = Duration::from_secs(60);
 
@@ -133,22 +136,35 @@ struct LinkTask {
     has_connected: Arc<AtomicBool>,
 }
 
+/// The connection that a link uses next.
+enum Next {
+    Direct(Connection),
+    /// A direct connection must work for `probation` before it replaces this one.
+    Spliced {
+        connection: Connection,
+        probation: Duration,
+    },
+}
+
 impl LinkTask {
     async fn maintain(&self) {
         let mut third_at_loss = None;
         loop {
             let began = Instant::now();
-            let connection = tokio::select! {
+            let mut next = tokio::select! {
                 biased;
-                direct = self.connect_directly() => Some(direct),
-                (spliced, probation) = self.connect_spliced(third_at_loss) => {
-                    self.use_splice(spliced, probation).await
-                }
+                direct = self.connect_directly() => Some(Next::Direct(direct)),
+                spliced = self.connect_spliced(third_at_loss) => Some(spliced),
             };
-            if let Some(direct) = connection {
-                self.publish(Some(&direct));
-                direct.closed().await;
+            while let Some(current) = next {
+                next = match current {
+                    Next::Direct(connection) => self.use_direct(connection).await,
+                    Next::Spliced { connection, probation } => {
+                        self.use_splice(connection, probation).await
+                    }
+                };
             }
+
             self.publish(None);
             third_at_loss = self.third_node(0);
             // A peer that closes every connection at once must not be dialed in a tight loop.
@@ -175,16 +191,15 @@ impl LinkTask {
         }
     }
 
-    /// Asks third nodes for a splice until one succeeds. Also returns how long the direct link must
-    /// then work before it is used.
-    async fn connect_spliced(&self, third_at_loss: Option<u64>) -> (Connection, Duration) {
+    /// Asks third nodes for a splice until one succeeds.
+    async fn connect_spliced(&self, third_at_loss: Option<u64>) -> Next {
         let mut failures = FailureLog::default();
 
         // If the peer answers right after the loss of a connection, the link was at fault.
         if let Some(third) = third_at_loss
             && let Some(spliced) = self.open(PeerPath::Through(third), &mut failures).await
         {
-            return (spliced, PROBATION);
+            return Next::Spliced { connection: spliced, probation: PROBATION };
         }
 
         // The peer may have been away, and a third node may only have found it sooner.
@@ -194,15 +209,47 @@ impl LinkTask {
             sleep(SPLICE_DELAY).await;
             let Some(third) = third else { continue };
             if let Some(spliced) = self.open(PeerPath::Through(third), &mut failures).await {
-                return (spliced, Duration::ZERO);
+                return Next::Spliced { connection: spliced, probation: Duration::ZERO };
             }
             attempts += 1;
         }
     }
 
-    /// Uses a spliced connection until it closes, or a direct one has worked for `probation`. Returns
-    /// the direct connection, if there is one by then.
-    async fn use_splice(&self, spliced: Connection, probation: Duration) -> Option<Connection> {
+    /// Uses a direct connection until it closes, or new ones can be opened only through a third node.
+    async fn use_direct(&self, direct: Connection) -> Option<Next> {
+        self.publish(Some(&direct));
+        let spliced = tokio::select! {
+            biased;
+            () = direct.closed() => return None,
+            spliced = self.splice_once_dials_fail(&direct.conn),
+                if self.spec.kind == LinkKind::Calls => spliced,
+        };
+        self.retire(direct);
+        Some(Next::Spliced { connection: spliced, probation: PROBATION })
+    }
+
+    async fn splice_once_dials_fail(&self, direct: &ForwardConn) -> Connection {
+        let LinkSpec { dialer, peer, .. } = &self.spec;
+        let can_dial = async || dialer.dial(*peer, PeerPath::Direct, STEP_TIMEOUT).await.is_ok();
+        let mut failures = FailureLog::default();
+        let mut attempts = 0;
+        loop {
+            sleep(DIAL_CHECK_INTERVAL).await;
+
+            // One failure can be a lost packet or a busy peer.
+            let is_open = can_dial().await || can_dial().await;
+            if !is_open && let Some(third) = self.third_node(attempts) {
+                if let Some(spliced) = self.open(PeerPath::Through(third), &mut failures).await {
+                    return spliced;
+                }
+                attempts += 1;
+            }
+            direct.is_last.store(!is_open, Ordering::Relaxed);
+        }
+    }
+
+    /// Uses a spliced connection until it closes, or a direct one has worked for `probation`.
+    async fn use_splice(&self, spliced: Connection, probation: Duration) -> Option<Next> {
         let (peer, path) = (self.spec.peer, spliced.conn.path);
         tracing::warn!(peer, %path, "the direct link to a peer is down, so connections are spliced");
         self.publish(Some(&spliced));
@@ -222,9 +269,13 @@ impl LinkTask {
                 () = sleep(probation) => {}
             }
             tracing::info!(peer, "connections return to the direct link to a peer");
-            self.spec.dialer.env.edge.spawn("forward link", spliced.retire()).detach();
-            return Some(direct);
+            self.retire(spliced);
+            return Some(Next::Direct(direct));
         }
+    }
+
+    fn retire(&self, replaced: Connection) {
+        self.spec.dialer.env.edge.spawn("forward link", replaced.retire()).detach();
     }
 
     async fn open(&self, path: PeerPath, failures: &mut FailureLog) -> Option<Connection> {

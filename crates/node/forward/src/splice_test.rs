@@ -16,7 +16,7 @@ use super::Forwarder;
 use super::forwarder_test::{
     FakeHandler, ForwardFixture, MAIN, TestClient, attach_request, indicator_call,
 };
-use super::link::PROBATION;
+use super::link::{DIAL_CHECK_INTERVAL, PROBATION};
 
 const EDGE: u64 = 1;
 const THIRD: u64 = 2;
@@ -102,6 +102,23 @@ async fn idle_path_that_drops_large_packets_is_spliced_and_stays_so() {
         assert_eq!(triangle.path(), SPLICED);
         sleep(Duration::from_secs(1)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn firewall_that_blocks_only_new_connections_is_spliced_or_reported() {
+    let checked = DIAL_CHECK_INTERVAL + 3 * SILENCE;
+    let triangle = Triangle::connected().await;
+    triangle.links.break_link("edge", "leader", LinkFault::BlocksNew);
+    triangle.links.break_link("third", "leader", LinkFault::BlocksNew);
+    sleep(checked).await;
+    assert_eq!(triangle.path(), DIRECT, "the only connection that works should stay");
+    assert_eq!(triangle.edge.undialable_peers(), [LEADER]);
+
+    triangle.links.repair();
+    triangle.links.break_link("edge", "leader", LinkFault::BlocksNew);
+    sleep(checked).await;
+    assert_eq!(triangle.path(), SPLICED);
+    assert!(triangle.edge.undialable_peers().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

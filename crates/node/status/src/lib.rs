@@ -232,6 +232,13 @@ impl NodeStatus {
     fn problems(&self) -> Vec<String> {
         let mut problems = self.observations.warnings();
         problems.extend(self.problems.list());
+        problems.extend(self.forwarder.undialable_peers().into_iter().map(|peer| {
+            let peer = self.control.latest().node_name(NodeId(peer));
+            format!(
+                "cannot connect to {peer}, although its open connections work; check the \
+                 firewalls, and restart neither node until then"
+            )
+        }));
         problems.extend(self.env.memory.shortage(self.cells.all().len()));
         match &*self.wal.health().borrow() {
             WalHealth::Healthy => {}

@@ -17,7 +17,7 @@ use server::{Node, TimingProfile, run};
 use testkit::links::{LinkFault, Links};
 use tickets::v1::{CreateTicketRequest, ListTicketsRequest};
 use tls::GuestTls;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::attached_files::transfer;
 use crate::backups::back_up;
@@ -175,7 +175,7 @@ async fn assert_link_changes_nothing(seed: u64, fault: LinkFault) {
     let drill =
         StartDrillRequest { site: "sha".to_owned(), duration_ms: 60_000, ..Default::default() };
     let refused = sites.client_at("iad").call(drill).await.unwrap_err();
-    assert_eq!(refused.reason(), ErrorReason::ClusterDegraded);
+    assert_eq!(refused.reason, ErrorReason::ClusterDegraded);
 
     // Once the connections have returned, the two sites no longer depend on the third.
     sites.links.repair();
@@ -199,20 +199,20 @@ async fn link_that_drops_large_packets_changes_nothing_for_users() {
 async fn leader_that_no_one_can_call_hands_over_within_15_seconds() {
     let sites = Sites::start(3).await;
     let cell = cell_with_home(sites.node("sha"), "fra");
-    let broken = Instant::now();
     sites.links.break_link("sha", "fra", LinkFault::DropsAll);
     sites.links.break_link("iad", "fra", LinkFault::DropsAll);
-    while sites.node("fra").leads_a_cell() {
-        assert!(broken.elapsed() < Duration::from_secs(13), "the leader should hand over");
-        sleep(Duration::from_millis(100)).await;
-    }
-    sleep(Duration::from_secs(15) - broken.elapsed()).await;
+    sleep(Duration::from_secs(13)).await;
 
     let status = sites.status_at("sha").await;
     assert!(["sha-n1", "iad-n1"].contains(&leader_of(&status, &cell)), "{status:#?}");
     assert_has_problem(&status, "sha-n1 cannot connect to fra-n1, which is running");
-    sites.assert_serves("sha").await;
-    sites.assert_serves("iad").await;
+
+    // No successor can tell the former leader, so it has to ask.
+    sleep(Duration::from_secs(3)).await;
+    assert!(!sites.node("fra").leads_a_cell());
+    for (site, _) in SITES {
+        sites.assert_serves(site).await;
+    }
     sites.stop().await;
 }
 

@@ -19,6 +19,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 pub enum LinkFault {
     /// A firewall drops their packets, and tells neither side.
     DropsAll,
+    /// A stateful firewall blocks new ones, and lets the open ones continue.
+    BlocksNew,
     /// They stall at the first large write, as behind a tunnel with a small MTU.
     DropsLargePackets,
 }
@@ -72,7 +74,7 @@ impl Network for HostNetwork {
         let port = addr.parse::<SocketAddr>().map_err(io::Error::other)?.port();
         let to = self.links.hosts_by_port.lock().get(&port).cloned().unwrap_or_default();
         let link = Link { links: self.links.clone(), ends: (self.host.clone(), to) };
-        if link.drops(1) {
+        if matches!(link.fault(), Some(LinkFault::DropsAll | LinkFault::BlocksNew)) {
             return pending().await;
         }
 
@@ -92,11 +94,15 @@ struct Link {
 }
 
 impl Link {
+    fn fault(&self) -> Option<LinkFault> {
+        self.links.faults.lock().get(&self.ends).copied()
+    }
+
     fn drops(&self, bytes: usize) -> bool {
-        match self.links.faults.lock().get(&self.ends) {
+        match self.fault() {
             Some(LinkFault::DropsAll) => true,
             Some(LinkFault::DropsLargePackets) => bytes > PACKET_BYTES_MAX,
-            None => false,
+            Some(LinkFault::BlocksNew) | None => false,
         }
     }
 
