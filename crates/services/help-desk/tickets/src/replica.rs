@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message as _;
 use proto_api::rpc::decode_response;
-use proto_api::v1::Refusal;
+use proto_api::v1::{ErrorReason, Refusal};
 use records::{Query, Records};
 use requests::errors::not_leader;
 use service_kit::{CELL_WAIT, Returned, ServiceContext, Snapshot};
@@ -48,7 +48,15 @@ pub(crate) async fn current_revision(service: &Service, cell: u32) -> Result<u64
 pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFuture<'_> {
     Box::pin(async move {
         let min_revision = current_revision(service, cell).await?;
-        ask(service, &ReplicaQuery { cell, min_revision, kind: Some(kind) }).await
+        let query = ReplicaQuery { cell, min_revision, kind: Some(kind) };
+        match ask(service, &query).await {
+            // The leader has changed between the two calls. A query to the store finds the new one.
+            Err(refusal) if refusal.reason() == ErrorReason::NotLeader => {
+                current_revision(service, cell).await?;
+                ask(service, &query).await
+            }
+            answer => answer,
+        }
     })
 }
 
