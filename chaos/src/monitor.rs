@@ -17,7 +17,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::admin::PATIENCE;
 use crate::run::print_event;
 
-/// Interval between polls of each node.
+/// The default interval between polls of each node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for fetching a metrics page.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -63,6 +63,7 @@ pub struct ClusterMonitor {
     checker: Checker,
     /// The cell whose commit index is sampled.
     cell: String,
+    poll_interval: Duration,
     observations: Observations,
     /// The name and polling task of each monitored node, by admin address.
     nodes: BTreeMap<String, (String, AbortOnDrop<()>)>,
@@ -82,9 +83,15 @@ impl ClusterMonitor {
             env: env.clone(),
             checker: checker.clone(),
             cell: cell.to_owned(),
+            poll_interval: POLL_INTERVAL,
             observations: Observations::default(),
             nodes: BTreeMap::new(),
         }
+    }
+
+    /// Sets the interval between polls, for the nodes that are added from now on.
+    pub fn set_poll_interval(&mut self, poll_interval: Duration) {
+        self.poll_interval = poll_interval;
     }
 
     /// Starts polling the node at the given admin address. This replaces any node that previously
@@ -97,9 +104,10 @@ impl ClusterMonitor {
             (self.env.clone(), self.checker.clone(), self.observations.clone());
         let node = (name.to_owned(), admin.to_owned());
         let cell = self.cell.clone();
+        let poll_interval = self.poll_interval;
         let task = async move {
             let (name, admin) = node;
-            let mut ticker = interval(POLL_INTERVAL);
+            let mut ticker = interval(poll_interval);
             ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticker.tick().await;

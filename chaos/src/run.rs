@@ -139,7 +139,6 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let machines = machine::create_all(scenario, dir.path())?;
     let mut scenario_run =
         ScenarioRun::start(scenario, options, &network, machines, dir.path()).await?;
-    scenario_run.store_company().await?;
     if scenario.actions().any(|it| *it == FaultAction::BackUp) {
         scenario_run.prepare_backup(dir.path()).await?;
     }
@@ -252,7 +251,11 @@ impl<'r> ScenarioRun<'r> {
         let checker = Checker::real_time();
         let load = LoadGenerator::new(scenario, &checker, &options.dialogues);
         load.shared().authenticate(cluster.token.clone());
-        let monitor = ClusterMonitor::new(network.observer.env(), &checker, &scenario.cell());
+        let mut monitor = ClusterMonitor::new(network.observer.env(), &checker, &scenario.cell());
+        if let Some(settings) = &scenario.half_broken {
+            // Its desks measure the times, and a debug build needs its CPU for them.
+            monitor.set_poll_interval(settings.pause());
+        }
         let api = cluster.nodes[leader].api.clone();
         let near = addresses(&cluster, scenario);
         let mut scenario_run = Self {
@@ -279,6 +282,7 @@ impl<'r> ScenarioRun<'r> {
         scenario_run.record_event("cluster is serving".to_owned());
         let stored = scenario_run.store_initial_data(dir).await;
         stored.with_context(|| scenario_run.injector.cluster.logs())?;
+        scenario_run.store_company().await?;
         let filled = scenario_run.ramp_up(&near, &api).await;
         filled.with_context(|| scenario_run.injector.cluster.logs())?;
         scenario_run.timeline.loaded_us = scenario_run.checker.now_us();

@@ -8,6 +8,7 @@ mod fault;
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use platform::Random;
@@ -299,8 +300,16 @@ pub struct Week {
 pub struct HalfBroken {
     /// The faults, in order.
     pub cases: Vec<Case>,
-    /// The mean time between two attempts of a desk at one task, in milliseconds.
+    /// The mean time between two attempts of a desk at one task, and between two probes of a node, in
+    /// milliseconds.
     pub pause_ms: u64,
+}
+
+impl HalfBroken {
+    /// Returns `pause_ms` as a duration.
+    pub fn pause(&self) -> Duration {
+        Duration::from_millis(self.pause_ms)
+    }
 }
 
 /// Overrides that `--smoke` applies.

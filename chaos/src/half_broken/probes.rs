@@ -9,7 +9,6 @@ use tokio::time::sleep;
 use super::log::{Answer, Claim, Log};
 use crate::admin::{Admin, items};
 
-const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a load balancer waits for an answer.
 const READINESS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -20,18 +19,18 @@ enum Question {
 }
 
 /// Probes a node until the tasks are dropped. `api` is a connection to only that node.
-pub(crate) fn start(api: &Admin, node: usize, log: &Log) -> [AbortOnDrop<()>; 2] {
+pub(crate) fn start(api: &Admin, node: usize, pause: Duration, log: &Log) -> [AbortOnDrop<()>; 2] {
     [Question::Readiness, Question::Status].map(|question| {
         let api = Admin { patience: Duration::ZERO, ..api.clone() };
         api.env
             .edge
             .clone()
-            .spawn("probe", repeat(api, node, question, log.clone()))
+            .spawn("probe", repeat(api, node, question, pause, log.clone()))
             .abort_on_drop()
     })
 }
 
-async fn repeat(api: Admin, node: usize, question: Question, log: Log) {
+async fn repeat(api: Admin, node: usize, question: Question, pause: Duration, log: Log) {
     let mut previous = None;
     loop {
         let asked_us = log.now_us();
@@ -49,7 +48,7 @@ async fn repeat(api: Admin, node: usize, question: Question, log: Log) {
             let answered_us = log.now_us();
             log.lock().answers.push(Answer { node, asked_us, answered_us, claim });
         }
-        sleep(INTERVAL).await;
+        sleep(pause).await;
     }
 }
 

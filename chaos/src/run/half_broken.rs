@@ -48,7 +48,11 @@ impl ScenarioRun<'_> {
     ) -> anyhow::Result<String> {
         let mut staff = self.hire(settings, dir).await?;
         let _probes = Vec::from_iter(
-            staff.local.iter().enumerate().map(|(node, api)| probes::start(api, node, &staff.log)),
+            staff
+                .local
+                .iter()
+                .enumerate()
+                .map(|(node, api)| probes::start(api, node, settings.pause(), &staff.log)),
         );
         sleep(Duration::from_secs_f64(self.scenario.before_s)).await;
 
@@ -89,8 +93,7 @@ impl ScenarioRun<'_> {
         }
         let names = cluster.nodes.iter().map(|node| node.name.clone());
         let log = Log::new(&self.checker, names.collect());
-        let pause = Duration::from_millis(settings.pause_ms);
-        let desks = Desks::start(&local, &self.scenario.sites, pause, &log).await?;
+        let desks = Desks::start(&local, &self.scenario.sites, settings.pause(), &log).await?;
         self.record_event("the desks are at work".to_owned());
         Ok(Staff { local, desks, log })
     }
