@@ -50,6 +50,7 @@ pub fn configured_paths() -> Vec<&'static str> {
         isolation::NON_NODE_CRATES,
         isolation::REAL_IMPLEMENTATIONS,
         &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
+        &[skipped_tests::ACD],
         &[suites::PARTS, suites::SCENARIOS, suites::INTEROP, suites::BENCH_COMMANDS],
     ]
     .concat()

@@ -7,9 +7,10 @@
 use toml::{Table, Value};
 
 use crate::finding::Finding;
-use crate::tidy::crate_size::ACD;
 use crate::tree::{TextFile, Tree};
 
+/// The crate of the ACD state machine.
+pub const ACD: &str = "crates/model/acd";
 /// The script of the gate.
 const GATE: &str = ".ci/run";
 const RULE: &str = "skipped-test";
