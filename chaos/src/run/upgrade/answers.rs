@@ -44,7 +44,7 @@ mod tests {
             json!({"ticket": {"subject": "Teapot", "tags": ["a"]}}),
             json!({"ticket": {"subject": "Teapot", "tags": ["a", "b", "b"]}}),
             json!({"ticket": {"subject": "Teapot", "tags": ["b", "a"]}}),
-            json!("refused with 404"),
+            json!({"refusedWith": 404}),
         ] {
             assert!(!differences(&old, &new, &[]).is_empty(), "{new}");
         }

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::answers::differences;
 use super::script::{Action, Script, Step};
-use crate::admin::{AGENT_PASSWORD, Admin, PATIENCE, run_all, settle};
+use crate::admin::{AGENT_PASSWORD, Admin, PATIENCE, items, settle};
 
 const MAILBOX: &str = "orders@shop.test";
 /// The old release's answers count once they have not changed for this long. Rules, search indexes
@@ -197,13 +197,12 @@ impl Company {
     }
 
     async fn ask_all(&self, admin: &Admin, node: &str) -> anyhow::Result<Vec<Value>> {
-        // The users sign in one after another, so that each does it once.
-        let mut callers = Vec::new();
+        let mut answers = Vec::new();
         for question in &self.questions {
-            callers.push(self.caller(admin, question).await?);
+            let caller = self.caller(admin, question).await?;
+            answers.push(settle(async || ask(&caller, node, question).await, is_complete).await?);
         }
-        let asked = callers.iter().zip(&self.questions);
-        run_all(asked.map(|(caller, question)| ask(caller, node, question))).await
+        Ok(answers)
     }
 }
 
@@ -232,7 +231,7 @@ async fn ask(caller: &Admin, node: &str, question: &Step) -> anyhow::Result<Valu
     let (status, body) =
         fetch(caller, post.bearer_auth(&caller.token).json(&question.request)).await?;
     if !status.is_success() {
-        return Ok(format!("refused with {status}").into());
+        return Ok(refusal(status));
     }
     let response: Value = serde_json::from_str(&body)?;
     if !matches!(question.action, Action::Download(_)) {
@@ -243,7 +242,18 @@ async fn ask(caller: &Admin, node: &str, question: &Step) -> anyhow::Result<Valu
     let url = response["url"].as_str().context("the response has no URL")?;
     let path = url.splitn(4, '/').nth(3).context("the URL has no path")?;
     let (status, content) = fetch(caller, caller.http.get(format!("http://{node}/{path}"))).await?;
-    Ok(json!({"status": status.as_u16(), "content": content}))
+    Ok(if status.is_success() { json!({"content": content}) } else { refusal(status) })
+}
+
+fn refusal(status: reqwest::StatusCode) -> Value {
+    json!({"refusedWith": status.as_u16()})
+}
+
+/// Returns false if the answer says that a cell did not respond in time, as on a busy machine.
+fn is_complete(answer: &Value) -> bool {
+    let is_unavailable = answer["refusedWith"].as_u64().is_some_and(|status| status >= 500);
+    let mut missing = items(&answer["missingCells"]).chain(items(&answer["missingSites"]));
+    !is_unavailable && missing.next().is_none()
 }
 
 async fn fetch(
