@@ -201,7 +201,7 @@ async fn leader_that_no_one_can_call_hands_over_within_15_seconds() {
     let cell = cell_with_home(sites.node("sha"), "fra");
     sites.links.break_link("sha", "fra", LinkFault::DropsAll);
     sites.links.break_link("iad", "fra", LinkFault::DropsAll);
-    sleep(Duration::from_secs(13)).await;
+    sleep(Duration::from_secs(10)).await;
 
     let status = sites.status_at("sha").await;
     assert!(["sha-n1", "iad-n1"].contains(&leader_of(&status, &cell)), "{status:#?}");

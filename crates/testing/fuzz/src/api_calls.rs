@@ -74,7 +74,11 @@ fn request_frame(bytes: &[u8]) {
             }
         }
         Frame::StreamRequest(up) => stream(up, bytes.len()),
-        Frame::Hello(_) | Frame::Stop(_) | Frame::WindowUpdate(_) | Frame::Discard(_) => {}
+        Frame::Hello(_)
+        | Frame::Heartbeat(_)
+        | Frame::Stop(_)
+        | Frame::WindowUpdate(_)
+        | Frame::Discard(_) => {}
     }
 }
 
