@@ -78,6 +78,9 @@ pub struct HalfBrokenMetrics {
     pub false_healthy: usize,
     /// The sum over `cases`.
     pub revoked_accepted: usize,
+    /// The longest time until a desk's task worked again after a disk began to hang. It has its own limit,
+    /// because an upload waits for such a disk until the node has noticed it.
+    pub disk_served_again_max_ms: Option<f64>,
     /// The results of each fault.
     pub cases: Vec<CaseMetrics>,
 }
@@ -104,6 +107,7 @@ impl HalfBrokenMetrics {
             "requests_lost" => self.requests_lost,
             "false_healthy" => self.false_healthy,
             "revoked_accepted" => self.revoked_accepted,
+            "disk_served_again_max_ms" => return self.disk_served_again_max_ms,
             _ => return None,
         };
         Some(count as f64)

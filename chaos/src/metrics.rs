@@ -84,6 +84,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "erased_found",
     "false_healthy",
     "revoked_accepted",
+    "disk_served_again_max_ms",
     "reports_differ",
     "reply_p99_ms",
     "jain_shortfall",

@@ -67,6 +67,10 @@ impl ScenarioRun<'_> {
         if let Err(error) = wait_until_all_tasks_work(&staff.log).await {
             self.record_check(false, format!("{error:#}"));
         }
+        let results = settings.cases.iter().zip(&metrics.cases);
+        let disks = results.filter(|(case, _)| **case == Case::HungDisk);
+        metrics.disk_served_again_max_ms =
+            disks.map(|(_, result)| result.served_again_ms.max).reduce(f64::max);
         metrics.false_healthy = metrics.cases.iter().map(|case| case.false_healthy).sum();
         metrics.revoked_accepted = metrics.cases.iter().map(|case| case.revoked_accepted).sum();
 
@@ -214,7 +218,11 @@ impl ScenarioRun<'_> {
 
         let recoveries = trial.recoveries();
         let times_ms = Vec::from_iter(recoveries.iter().map(|recovery| recovery.after_ms));
-        self.timeline.desk_recoveries_ms.extend(&times_ms);
+        // A hung disk has its own time limit, but a task that never works again fails any case.
+        let is_disk = matches!(breakage, Breakage::Disk(_));
+        let counted = times_ms.iter().filter(|time_ms| !is_disk || time_ms.is_none());
+        self.timeline.desk_recoveries_ms.extend(counted);
+
         let slowest =
             recoveries.iter().max_by_key(|it| it.after_ms.map_or(u64::MAX, |ms| ms as u64));
         let mut findings = Vec::from_iter(slowest.map(|it| format!("slowest: {}", it.description)));
