@@ -130,8 +130,7 @@ impl Follower {
     async fn probe_leader(&self) {
         let mut expected_revision = 0;
         loop {
-            let asking = replica::current_revision(&self.inbox.service, self.cell);
-            let revision = timeout(LEADER_WAIT, asking).await.ok().and_then(Result::ok);
+            let revision = self.leader_revision().await;
             {
                 let mut status = self.status.lock();
                 let is_behind = status.revision.unwrap_or(0) < expected_revision;
@@ -140,6 +139,17 @@ impl Follower {
             expected_revision = revision.unwrap_or(0);
             sleep(PROBE_INTERVAL).await;
         }
+    }
+
+    async fn leader_revision(&self) -> Option<u64> {
+        let service = &self.inbox.service;
+        let query = ReplicaQuery { cell: self.cell, min_revision: 0, kind: None };
+        if let Ok(answer) = replica::ask_leader(&service.context, &query, LEADER_WAIT).await {
+            return Some(answer.revision);
+        }
+
+        // A query to the store costs a quorum's answer, but it finds a new leader.
+        timeout(LEADER_WAIT, replica::current_revision(service, self.cell)).await.ok()?.ok()
     }
 
     async fn count_views(&self) {
