@@ -78,6 +78,7 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     let file = saved(machine, "attachment-id")?;
     node.succeed(&format!("conversation attachment download {id} {file} receipt.txt")).await?;
     ensure!(saved(machine, "receipt.txt")? == "Order 4711: one teapot");
+    fs::remove_file(machine.path("receipt.txt"))?;
 
     let show = format!("conversation show {}", saved(machine, "open-id")?);
     node.ensure_prints(&show, &["Guten Tag", "Ich habe eine Frage."]).await

@@ -71,7 +71,7 @@ async fn renamed_single_node_grows_to_three_sites() -> anyhow::Result<()> {
     operator.succeed("site cancel sha").await?;
     ensure!(!operator.succeed("routing show").await?.contains("[site.sha]"));
     for command in [replaced, canceled] {
-        sha.run(&command).await?.ensure_stderr("canceled, or a newer one replaced it")?;
+        sha.run(&command).await?.ensure_stderr("its command was canceled or replaced")?;
     }
 
     let join_sha = operator.add_site("sha", &sha).await?;

@@ -64,7 +64,10 @@ impl Sites {
 
         let sites = Self { env, links, nodes };
         sites.wait_until_healthy(Duration::from_secs(60)).await;
-        while !sites.nodes.iter().all(Node::leads_a_cell) {
+        let is_settled = |node: &Node| {
+            node.leads_a_cell() && node.control().latest().cells.values().all(|cell| cell.running)
+        };
+        while !sites.nodes.iter().all(is_settled) {
             sleep(Duration::from_millis(500)).await;
         }
         sites
@@ -103,8 +106,9 @@ impl Sites {
         }
         let list = client.call(ListTicketsRequest::default()).await.unwrap();
         assert_eq!(list.missing_cells, [""; 0], "at {site}");
+        let listed = Vec::from_iter(list.tickets.iter().map(|ticket| &ticket.ticket_id));
         for id in created {
-            assert!(list.tickets.iter().any(|ticket| ticket.ticket_id == id), "{id} at {site}");
+            assert!(listed.contains(&&id), "{id} at {site}: {listed:?}");
         }
     }
 
