@@ -139,8 +139,8 @@ pub use links::{
     RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, SampleRating, SampleSurveys,
     Schedules, Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource,
     SenderRisk, SmallFile, SpokenSegment, StatusPeriod, StoredFile, StoredFiles, Thread,
-    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask, TrainingTitles,
-    Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
+    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingCopies, TrainingTask,
+    TrainingTitles, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};

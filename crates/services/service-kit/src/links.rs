@@ -48,7 +48,7 @@ pub use tickets::{
 };
 pub use workforce::{
     Coaching, DeferredWork, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions,
-    Schedules, TrainingTask, TrainingTitles,
+    Schedules, TrainingCopies, TrainingTask, TrainingTitles,
 };
 
 /// The services that other services can use. Cheap to clone.
@@ -114,6 +114,8 @@ pub struct Links {
     pub calls: Hook<dyn Calls>,
     /// A hook of `coaching`. Without it, scorecards have no adherence.
     pub schedules: Hook<dyn Schedules>,
+    /// A hook of `coaching`. Without it, no schedule has the title of a training.
+    pub training_copies: Hook<dyn TrainingCopies>,
     /// A hook of `coaching`. Without it, scorecards have no quality score.
     pub quality: Hook<dyn Quality>,
     /// A hook of `reporting`. Without it, the ratings of the sample history have no surveys.

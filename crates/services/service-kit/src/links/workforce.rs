@@ -82,15 +82,19 @@ pub trait Forecasts: Send + Sync {
     async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal>;
 }
 
-/// New titles of training, by the agent and the earlier title.
-pub type TrainingTitles = BTreeMap<(String, String), String>;
-
-/// Supplies the adherence on scorecards, and has the training that is placed in shifts.
+/// Supplies the adherence on scorecards.
 #[async_trait::async_trait]
 pub trait Schedules: Send + Sync {
     /// Returns the adherence, from 0 to 1, of each agent who was scheduled in up to 35 days.
     async fn adherence(&self, wall_ms: Range<u64>) -> Result<Vec<(String, f64)>, Refusal>;
+}
 
+/// New titles of training, by the agent and the earlier title.
+pub type TrainingTitles = BTreeMap<(String, String), String>;
+
+/// Has the training that is placed in shifts.
+#[async_trait::async_trait]
+pub trait TrainingCopies: Send + Sync {
     /// Replaces the titles of training wherever the schedules have a copy.
     async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal>;
 }

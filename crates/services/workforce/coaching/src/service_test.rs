@@ -10,8 +10,8 @@ use requests::visibility::may_qualify;
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::testing::FixedStaff;
 use service_kit::{
-    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Schedules, Settings as _, TrainingTask,
-    TrainingTitles,
+    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Schedules, Settings as _, TrainingCopies,
+    TrainingTask, TrainingTitles,
 };
 use service_testkit::{
     MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing, provide,
@@ -55,7 +55,10 @@ impl Schedules for World {
     async fn adherence(&self, _: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
         Ok(vec![(LI.to_owned(), 0.9)])
     }
+}
 
+#[async_trait::async_trait]
+impl TrainingCopies for World {
     async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
         self.retitled.lock().unwrap().extend(titles.clone());
         Ok(())
@@ -85,7 +88,7 @@ impl Fixture {
         history.missing_sites.lock().push("iad".to_owned());
         provide!(node, history, [history]);
         let world = Arc::<World>::default();
-        provide!(node, world, [quality, schedules]);
+        provide!(node, world, [quality, schedules, training_copies]);
         crate::register(&node.context, &mut node.registry);
         Self { node, history, world }
     }

@@ -82,7 +82,7 @@ impl Service {
         }
 
         // The schedules come first, because only the earlier title finds their copies.
-        if let Some(schedules) = self.context.links.schedules.get()? {
+        if let Some(schedules) = self.context.links.training_copies.get()? {
             schedules.retitle_training(&titles).await?;
         }
         // After a conflict, the next pass moves them.

@@ -28,16 +28,18 @@ use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{field_invalid, permission_denied};
-use service_kit::{HOUR_MS, Registry, Schedules, is_unlimited};
+use service_kit::{HOUR_MS, Registry, Schedules, TrainingCopies, is_unlimited};
 use types::routing_config::AgentProfile;
 
 use crate::setup::Setup;
 use crate::{Workforce, v1};
 
-/// Adds the calendar feeds and the [`Schedules`] link to a node.
+/// Adds the calendar feeds and the [`Schedules`] and [`TrainingCopies`] hooks to a node.
 pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
     let schedules: Arc<dyn Schedules> = service.clone();
     service.context.links.schedules.set(&schedules);
+    let training_copies: Arc<dyn TrainingCopies> = service.clone();
+    service.context.links.training_copies.set(&training_copies);
     registry.routes.push(calendar::router(service.clone()));
 }
 

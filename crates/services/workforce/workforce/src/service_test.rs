@@ -211,7 +211,8 @@ async fn new_title_of_training_replaces_that_in_the_agents_own_shifts() {
     fixture.publish(false).await.unwrap();
     let retitle = async |agent: &str| {
         let titles = [((agent.to_owned(), "Refunds".to_owned()), "Review of c2-1".to_owned())];
-        fixture.service().replace_titles(&titles.into()).await.unwrap();
+        let copies = fixture.context.links.training_copies.get().unwrap().unwrap();
+        copies.retitle_training(&titles.into()).await.unwrap();
         format!("{:?}", fixture.get(WEEK).await)
     };
 

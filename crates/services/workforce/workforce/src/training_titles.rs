@@ -1,7 +1,7 @@
 //! Replaces the titles of training in every record that has a copy.
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, Entity, TrainingTitles, Transaction, contended};
+use service_kit::{CONTROL_GROUP, Entity, TrainingCopies, TrainingTitles, Transaction, contended};
 
 use crate::Workforce;
 use crate::stored::{AgentWeek, GenerationJob, RequestRecord};
@@ -20,8 +20,9 @@ fn retitle<'a>(
     }
 }
 
-impl Workforce {
-    pub(crate) async fn replace_titles(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
+#[async_trait::async_trait]
+impl TrainingCopies for Workforce {
+    async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
         self.change_all(|week: &mut AgentWeek| {
             let lists = week.published.iter_mut().chain(&mut week.draft);
             retitle(titles, &week.agent, lists.flat_map(|list| &mut list.shifts));
@@ -47,7 +48,9 @@ impl Workforce {
         })
         .await
     }
+}
 
+impl Workforce {
     /// Applies `change` to all records of a kind, and writes those that it changes.
     async fn change_all<E: Entity + Clone + PartialEq>(
         &self,

@@ -96,10 +96,6 @@ impl Schedules for Workforce {
         });
         Ok(rows.collect())
     }
-
-    async fn retitle_training(&self, titles: &service_kit::TrainingTitles) -> Result<(), Refusal> {
-        self.replace_titles(titles).await
-    }
 }
 
 fn activity_at(shifts: &[ScheduledShift], wall_ms: u64) -> ScheduledActivity {
