@@ -26,8 +26,8 @@ use crate::group_view::replica_fault;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a voter's status response.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long most voters may lack a forwarding connection to their leader. A splice takes at most
-/// half of that. A connection ends after two seconds of silence, which makes seven in all.
+/// How long most voters may lack a forwarding connection to their leader. This leaves time for a
+/// splice. A connection ends after two seconds of silence, so a handover starts after seven in all.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Transfers leadership of the Raft groups that this node leads to the nodes that should lead them.

@@ -82,7 +82,7 @@ pub(super) struct ForwardConn {
     pub(super) close_requested: Notify,
     pub(super) path: PeerPath,
     /// Set while this connection works, but the peer can be dialed on no path.
-    pub(super) is_last: AtomicBool,
+    pub(super) is_undialable: AtomicBool,
     /// How long the exchange of hellos took.
     pub(super) round_trip: Duration,
     /// The nodes to which the peer was directly connected at its last heartbeat.
@@ -104,7 +104,7 @@ impl ForwardConn {
             last_call_id: AtomicU64::new(0),
             close_requested: Notify::new(),
             path,
-            is_last: AtomicBool::new(false),
+            is_undialable: AtomicBool::new(false),
             round_trip,
             direct_peers: Mutex::default(),
         })

@@ -265,9 +265,9 @@ impl Forwarder {
 
     /// Returns the connected nodes to which no further connection can be opened, on any path.
     pub fn undialable_peers(&self) -> Vec<u64> {
-        let is_last = |conn: Arc<ForwardConn>| conn.is_last.load(Ordering::Relaxed);
+        let is_undialable = |conn: Arc<ForwardConn>| conn.is_undialable.load(Ordering::Relaxed);
         let links = self.shared.links.lock();
-        let found = links.iter().filter(|(_, link)| link.conn().is_some_and(is_last));
+        let found = links.iter().filter(|(_, link)| link.conn().is_some_and(is_undialable));
         found.map(|(peer, _)| *peer).collect()
     }
 

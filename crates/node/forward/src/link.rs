@@ -244,7 +244,7 @@ impl LinkTask {
                 }
                 attempts += 1;
             }
-            direct.is_last.store(!is_open, Ordering::Relaxed);
+            direct.is_undialable.store(!is_open, Ordering::Relaxed);
         }
     }
 
