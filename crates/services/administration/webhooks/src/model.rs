@@ -148,7 +148,7 @@ mod tests {
         }
         assert_eq!((delivery.attempts, delivery.due_at_ms()), (11, 0));
         assert!((19..29).contains(&(delivery.failed_wall_ms / 3_600_000)));
-        assert_eq!(delivery.expires_at_ms(), delivery.failed_wall_ms + 7 * 24 * HOUR_MS);
+        assert_eq!(delivery.expires_at_ms(), 0);
     }
 
     #[test]

@@ -216,22 +216,22 @@ async fn exhausted_delivery_is_listed_and_replayed_with_the_same_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_backlog_overflows_into_the_failure_list_and_then_drops() {
+async fn full_backlog_overflows_into_the_failure_list_which_drops_nothing() {
     let fixture = Fixture::start();
     let webhook_id = fixture.add(URL).await;
     fixture.respond_with(503);
     fixture.emit(1, "conversation.opened", 230);
     fixture.advance(0).await;
-    assert_eq!(fixture.backlog().await, (100, 100));
+    assert_eq!(fixture.backlog().await, (100, 130));
     let page = telemetry::metrics::MetricsPage::gather(&fixture.registry.metrics).into_text();
-    assert!(page.contains("antiphon_webhook_overflows_total{outcome=\"dropped\"} 30\n"));
+    assert!(page.contains("antiphon_webhook_overflows_total{outcome=\"failed\"} 130\n"));
 
     fixture.respond_with(200);
     let request =
         ReplayDeliveriesRequest { request_id: "r".into(), webhook_id, event_id: String::new() };
     for attempt in ["first", "retry"] {
         let replayed = fixture.call(request.clone()).await.unwrap();
-        assert_eq!((replayed.replayed, replayed.more), (100, false), "{attempt}");
+        assert_eq!((replayed.replayed, replayed.more), (130, false), "{attempt}");
     }
     fixture.advance(HOUR_MS).await;
     assert_eq!(fixture.backlog().await, (0, 0));
@@ -266,13 +266,18 @@ async fn endpoint_that_falls_further_behind_stops_delaying_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_leader_reports_a_full_failure_list() {
+async fn the_leader_reports_a_single_failed_delivery() {
     let fixture = Fixture::start();
-    fixture.add(URL).await;
+    let webhook_id = fixture.add(URL).await;
     fixture.respond_with(503);
-    fixture.emit(1, "conversation.opened", 200);
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let is_reported = || fixture.context.problems.list().join("\n").contains("a webhook's events");
+    let is_reported = || fixture.context.problems.list().join("\n").contains(&webhook_id);
+    fixture.emit(1, "conversation.opened", 1);
+    fixture.advance(0).await;
+    assert!(!is_reported(), "a delivery that is still retried is no problem");
+
+    for _ in 0..RETRY.attempts_max {
+        fixture.advance(9 * HOUR_MS).await;
+    }
     assert!(is_reported());
     fixture.memory.groups[1].set_quorum(false);
     assert!(!is_reported());

@@ -88,6 +88,10 @@ async fn twilio_number_must_be_the_accounts_and_call_one_of_our_addresses() {
     for (numbers, expected) in [
         (json!([{"sms_url": format!("{OURS}#rc=3&rp=all")}]), ""),
         (json!([{"sms_url": "https://demo.twilio.com/sms"}]), "Subscription: WebhookAddress"),
+        (json!([{"sms_url": format!("{OURS}#rp=ct,5xx")}]), ""),
+        (json!([{"sms_url": OURS}]), "Subscription: WebhookRetries"),
+        (json!([{"sms_url": format!("{OURS}#rc=3")}]), "Subscription: WebhookRetries"),
+        (json!([{"sms_url": format!("{OURS}#rc=0&rp=all")}]), "Subscription: WebhookRetries"),
         (json!([{"sms_url": ""}]), "Subscription: NotSubscribed"),
         (json!([{"sms_application_sid": "AP1"}]), "Subscription: unknown"),
         (json!([]), "Sending: NotPermitted, Subscription: unknown"),

@@ -174,4 +174,35 @@ mod tests {
             assert!(Document::parse("a.md", &text, "en").is_err(), "{line}");
         }
     }
+
+    #[test]
+    fn settings_that_would_be_ignored_are_refused() {
+        for text in [
+            "# A\n---\ninternal: true\n---\nB",
+            "# A\n\n--- \ninternl: true\n---\nB",
+            "# A\n+++\nprivate = true\n+++\nB",
+            "# A\n<!-- Internal: TRUE -->\nB",
+            "# A\n**Internal:** yes\nB",
+            "# A\ndraft: true\n\nB",
+            "---\ntitle: A\n---\ninternal: true\n---\nB",
+            "---\ntitle: A\n- internal: true\n---\nB",
+            "---\ntitle: A\ninternal: true\ninternal: false\n---\nB",
+        ] {
+            assert!(Document::parse("a.md", text, "en").is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn front_matter_is_found_despite_white_space_and_prose_is_not_taken_for_it() {
+        for text in [
+            "\n\n--- \ntitle: A\ninternal: true\n---\t\nB",
+            "---\rtitle: A\rinternal: true\r---\rB",
+        ] {
+            let content = Document::parse("a.md", text, "en").unwrap().content;
+            assert_eq!((content.internal, &*content.body), (true, "B"), "{text}");
+        }
+        let prose =
+            "# A\n\n---\nNote: ask first.\n\n---\nhttps://example.com\nInternal? Yes, it is.";
+        assert!(!Document::parse("a.md", prose, "en").unwrap().content.internal);
+    }
 }

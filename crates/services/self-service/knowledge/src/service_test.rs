@@ -512,6 +512,41 @@ async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they
 }
 
 #[tokio::test(start_paused = true)]
+async fn internal_articles_are_not_sent_to_the_embedding_endpoint() {
+    let fixture = fixture();
+    fixture.publish("pets.en", content("Pets", "Pets fly too.")).await;
+    let secret = v1::ArticleContent { internal: true, ..content("Limits", "Secret rules.") };
+    fixture.publish("limits.en", secret).await;
+    fixture.world.has_model.store(true, Relaxed);
+    fixture.find("ferret").await;
+    drop(fixture.service.cache.embedding.lock().await);
+    assert_eq!(*fixture.world.embedded.lock(), ["Pets", "Pets fly too."]);
+
+    let search = v1::SearchArticlesRequest { query: "secret limits".into(), ..Default::default() };
+    let mut found = fixture.call("mia", search).await.unwrap();
+    assert!(found.semantic);
+    assert_eq!(found.hits.remove(0).article.unwrap().title, "Limits");
+}
+
+#[tokio::test(start_paused = true)]
+async fn saving_a_draft_as_internal_hides_the_article_until_it_is_published_again() {
+    let fixture = fixture();
+    let public = content("Voucher limits", "Voucher rules.");
+    let article = fixture.publish("limits.en", public.clone()).await;
+    assert_eq!(fixture.find("voucher").await.len(), 1);
+
+    let secret = v1::ArticleContent { internal: true, ..public.clone() };
+    let article = fixture.save("mia", Action::Unspecified, &article, secret).await.unwrap();
+    assert_eq!((article.url.as_str(), fixture.page("/help/en/limits").await.0), ("", 404));
+    assert_eq!(fixture.find("voucher").await, [""; 0]);
+
+    let article = fixture.save("mia", Action::Unspecified, &article, public).await.unwrap();
+    assert_eq!(fixture.page("/help/en/limits").await.0, 404);
+    fixture.change("sam", &article, Action::Publish).await.unwrap();
+    assert_eq!(fixture.page("/help/en/limits").await.0, 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips_none() {
     let fixture = fixture();
     for title in ["Bags", "Rejected", "Pets"] {
