@@ -172,3 +172,30 @@ async fn invalid_identities_are_refused() {
         assert_eq!(reason(visit(&node, "web", &token, "").await), Some(expected), "{token}");
     }
 }
+
+async fn replace_identity_secret(node: &Node) {
+    let value = SECRET.to_uppercase().into();
+    let set = v1::SetSecretRequest { name: "identity-web".into(), value, ..Default::default() };
+    node.call(set).await.unwrap();
+}
+
+#[tokio::test]
+async fn verified_tokens_end_when_the_identity_secret_is_replaced_or_deleted() {
+    for is_deleted in [false, true] {
+        let node = node_with_identity_secret().await;
+        let signed = identity(&json!({"sub": "jo", "exp": 4e9}));
+        let verified = visit(&node, "web", &signed, "").await.unwrap().token;
+        let anonymous = visit(&node, "web", "", "").await.unwrap().token;
+        set_identity_secret(&node).await;
+        assert_eq!(node.refusal(&verified), None, "the same value replaces nothing");
+
+        if is_deleted {
+            let name = "identity-web".into();
+            node.call(v1::DeleteSecretRequest { name, ..Default::default() }).await.unwrap();
+        } else {
+            replace_identity_secret(&node).await;
+        }
+        assert_eq!(node.refusal(&verified), Some(Unauthenticated));
+        assert_eq!(node.refusal(&anonymous), None);
+    }
+}

@@ -300,3 +300,58 @@ async fn revoked_link_confirms_no_address() {
     fixture.service.context.revoke_credential(&credential).await.unwrap();
     assert_eq!(confirm(&fixture, token(&fixture)).await, Err(ErrorReason::TokenExpired));
 }
+
+/// Returns the tokens in the confirmations to an address.
+fn tokens_for(fixture: &Fixture, to: &str) -> Vec<String> {
+    let mut links = mails(fixture, "confirmation/");
+    links.retain(|mail| mail.recipient == Some(address("mail-us", to)));
+    let token_in = |text: &str| Some(text.split_once('#')?.1.lines().next()?.to_owned());
+    links.iter().filter_map(|mail| token_in(&mail.text)).collect()
+}
+
+/// Answers a ticket, lets the answer stay unread, and returns where the ticket's mails have gone.
+async fn answer_unread(fixture: &Fixture, id: &str) -> Vec<String> {
+    fixture.call(GRACE, answer(id, Status::Open)).await.unwrap();
+    fixture.pass(3).await;
+    fixture.pass(0).await;
+    recipients(fixture, id)
+}
+
+fn recipients(fixture: &Fixture, id: &str) -> Vec<String> {
+    mails(fixture, id).into_iter().map(|mail| mail.recipient.unwrap().customer).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_keeps_its_address_when_the_visitor_gives_another() {
+    for is_confirmed_late in [false, true] {
+        let fixture = Fixture::start();
+        set(&fixture, ann(), ANN).await.unwrap();
+        let first_token = token(&fixture);
+        if !is_confirmed_late {
+            confirm(&fixture, first_token.clone()).await.unwrap();
+        }
+        let (_, id) = leave_message(&fixture).await;
+
+        set(&fixture, ann(), "bob@example.com").await.unwrap();
+        confirm(&fixture, tokens_for(&fixture, "bob@example.com").remove(0)).await.unwrap();
+        confirm(&fixture, first_token).await.unwrap();
+        assert_eq!(answer_unread(&fixture, &id).await, [ANN]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_answer_sends_the_link_that_a_limit_has_withheld() {
+    let fixture = Fixture::start();
+    set(&fixture, customer("web-us", "other-device"), ANN).await.unwrap();
+    let earlier = token(&fixture);
+    let (_, id) = leave_message(&fixture).await;
+    assert!(set(&fixture, ann(), ANN).await.unwrap().link_withheld);
+
+    assert!(answer_unread(&fixture, &id).await.is_empty());
+    let mut tokens = tokens_for(&fixture, ANN);
+    tokens.retain(|token| *token != earlier);
+    let [token] = <[String; 1]>::try_from(tokens).unwrap();
+    confirm(&fixture, token).await.unwrap();
+    fixture.pass(1).await;
+    assert_eq!(recipients(&fixture, &id), [ANN]);
+}
