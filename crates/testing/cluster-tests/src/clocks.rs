@@ -10,6 +10,7 @@ use client::api::{
     ConfirmClockRequest, ErrorReason, GetStatusRequest, GetStatusResponse, Health,
     SetTimingProfileRequest,
 };
+use cluster_keys::v1::{GetKeyStatusRequest, RotateKeyRequest};
 use config::Config;
 use platform::memory::{self, MemoryDisk};
 use platform::{Env, WallClock};
@@ -18,7 +19,7 @@ use server::dev::{DevOptions, SAMPLE_ROUTING_CONFIG, config};
 use service_kit::{CONTROL_GROUP, Entity, Transaction};
 use tokio::time::{Instant, sleep};
 
-use crate::conversations::{addresses_leader_last, client_of, formed};
+use crate::conversations::{addresses_leader_last, anonymous_client_of, client_of, formed};
 use crate::recover::start_and_wait_ready;
 
 const START_MS: i64 = 1_767_225_600_000;
@@ -171,6 +172,39 @@ async fn single_node_holds_deletion_after_a_jump_until_an_operator_confirms() {
         assert_eq!(machine.status().await.problems, [""; 0]);
         machine.node.shutdown().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replaced_key_retires_by_itself_but_not_by_an_unconfirmed_clock() {
+    let mut machine = cluster(5904, 1).await.remove(0);
+    let keyring = machine.node.service_context().keyring.clone();
+    let cluster_id = machine.node.identity().cluster_id.clone();
+    let token = auth::recovery_token(&keyring, &cluster_id, u64::MAX);
+    let accepts_token = async |machine: &Machine| {
+        let client = anonymous_client_of(&machine.env, &[machine.node.addresses().api.to_string()]);
+        client.with_token(&token).unwrap().call(GetKeyStatusRequest {}).await.is_ok()
+    };
+    machine.admin().call(RotateKeyRequest::default()).await.unwrap();
+
+    // Visitors' tokens last for 180 days.
+    machine.set_error_ms(170 * DAY_MS);
+    sleep(SETTLE_TIME).await;
+    machine.admin().call(ConfirmClockRequest::default()).await.unwrap();
+    sleep(SETTLE_TIME).await;
+    assert!(accepts_token(&machine).await);
+
+    // The node follows this jump at its start, but doubts it.
+    machine.node.kill().await;
+    machine.set_error_ms(190 * DAY_MS);
+    machine.node = start_and_wait_ready(&machine.env, machine.config.clone()).await.unwrap();
+    sleep(SETTLE_TIME).await;
+    assert!(accepts_token(&machine).await);
+
+    machine.admin().call(ConfirmClockRequest::default()).await.unwrap();
+    sleep(SETTLE_TIME).await;
+    assert!(!accepts_token(&machine).await);
+    assert_eq!(machine.node.service_context().keyring.oldest_stored(), 2);
+    machine.node.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 //! down.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use client::CallError;
@@ -28,6 +29,7 @@ use crate::dev_cluster::{
     STATUS_WAIT, cell_with_home, join_node_at, join_second_node, start_node_at, status,
     status_until, status_within,
 };
+use crate::erasure_canary::{KEPT, canary, grep};
 use crate::error_reasons::formed;
 use crate::late_site;
 use crate::sites::site_state;
@@ -383,19 +385,25 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn purge_deletes_a_former_replica_and_the_node_can_rejoin_the_cell() {
+async fn node_that_leaves_a_cell_keeps_none_of_its_text_and_can_rejoin() {
     let env = memory::env(79);
     let options = DevOptions {
         routing_config: Some(late_site::four_site_config()),
         ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
+    let client = client_of(&env, &dev.api_addresses()[..1]);
+    evicted(&dev, &sealed_conversation(&env, &client, &canary(KEPT)).await).await;
+    let files_with_text = async |site: &str| grep(&env, &Path::new("/cluster").join(site)).await;
+    assert_ne!(files_with_text("fra").await, []);
+
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
+    until_complete(&archive_of(&late)).await;
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(files_with_text("fra").await, []);
+    assert_ne!(files_with_text("sha").await, []);
     let log = dev.nodes()[1].wal().group(storage::GroupId(1));
-    assert!(log.last().is_some());
-
-    crate::disk_records::purge(&env, &dev).await;
     assert_eq!(log.last(), None);
     assert!(log.vote().is_some());
 

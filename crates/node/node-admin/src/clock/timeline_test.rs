@@ -151,7 +151,7 @@ fn single_node_ignores_a_brief_jump() {
 }
 
 #[test]
-fn single_node_keeps_its_time_for_a_day_after_a_jump_of_years() {
+fn single_node_follows_a_jump_of_years_after_a_day_and_deletes_only_once_confirmed() {
     let mut node = Node::start(1);
     node.error_ms = TWO_YEARS_MS;
     node.run(23 * HOUR_MS);
@@ -159,7 +159,22 @@ fn single_node_keeps_its_time_for_a_day_after_a_jump_of_years() {
     assert!(!node.timeline.may_delete());
     node.run(2 * HOUR_MS);
     assert_eq!(node.ahead_ms(), TWO_YEARS_MS);
+    node.restart(0);
+    node.run(2 * DAY_MS);
+    assert!(node.is_in_doubt() && !node.timeline.may_delete());
+    assert!(node.timeline.confirm(node.reading()));
     assert!(node.timeline.may_delete());
+}
+
+#[test]
+fn single_node_follows_a_large_jump_back_only_once_confirmed() {
+    let mut node = Node::start(1);
+    node.error_ms = -TWO_YEARS_MS;
+    node.run(2 * DAY_MS);
+    assert_eq!(node.ahead_ms(), 0);
+    assert!(node.is_in_doubt() && !node.timeline.may_delete());
+    assert!(node.timeline.confirm(node.reading()));
+    assert_eq!(node.ahead_ms(), -TWO_YEARS_MS);
 }
 
 #[test]
@@ -205,10 +220,8 @@ fn suspended_single_node_catches_up_and_holds_deletion_across_a_restart() {
     assert_eq!(node.ahead_ms(), 0);
     node.run(12 * HOUR_MS);
     node.restart(HOUR_MS);
-    node.run(11 * HOUR_MS);
+    node.run(2 * DAY_MS);
     assert!(node.is_in_doubt() && !node.timeline.may_delete());
-    node.run(HOUR_MS);
-    assert!(!node.is_in_doubt() && node.timeline.may_delete());
 }
 
 #[test]
@@ -217,19 +230,24 @@ fn single_node_has_the_right_time_at_once_after_downtime() {
         let mut node = Node::start(1);
         node.restart(downtime_ms);
         assert_eq!(node.ahead_ms(), 0);
+        assert!(node.timeline.is_settled(node.reading()));
+        node.run(2 * DAY_MS);
         assert_eq!(node.timeline.may_delete(), may_delete);
     }
 }
 
 #[test]
 fn correcting_the_clock_ends_the_hold() {
-    let mut node = Node::start(1);
-    node.error_ms = 12 * HOUR_MS;
-    node.run(HOUR_MS);
-    node.error_ms = 0;
-    node.run(20 * SECOND_MS);
-    assert_eq!(node.ahead_ms(), 0);
-    assert!(node.timeline.may_delete());
+    for error_ms in [12 * HOUR_MS, TWO_YEARS_MS] {
+        let mut node = Node::start(1);
+        node.error_ms = error_ms;
+        node.run(25 * HOUR_MS);
+        assert_eq!(node.ahead_ms(), error_ms);
+        node.error_ms = 0;
+        node.run(20 * SECOND_MS);
+        assert_eq!(node.ahead_ms(), 0);
+        assert!(node.timeline.may_delete());
+    }
 }
 
 #[test]
