@@ -2,7 +2,7 @@
 
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Priority};
 use service_kit::{
-    CustomerAccess, DataSubject, Delivery, PersonalData as _, Tickets as _, Transaction,
+    CustomerAccess, DataSubject, Delivery, PersonalData as _, SenderRisk, Tickets as _, Transaction,
 };
 
 use crate::fixture_test::{Fixture, address};
@@ -13,6 +13,7 @@ use crate::sync_test::{answer, ask};
 use crate::v1::{TicketStatus as Status, *};
 
 const BOB: &str = "bob@example.com";
+const MANAGER: &str = "boss@example.com";
 const FORM: &str = "noreply@shop.example";
 
 /// Delivers a mail that gets no greeting, and returns its ticket's ID.
@@ -55,6 +56,92 @@ async fn merge_of_one_customer_redirects_replies() {
     assert_eq!(fixture.texts(&kept).await, ["one", "two", "three"]);
     assert_eq!(fixture.ticket(&kept).await.status(), Status::Open);
     assert_eq!((fixture.engine.list(false).len(), fixture.events("ticket.resolved")), (1, 1));
+}
+
+/// Returns an answered ticket with the manager in copy and `notes` notes, and a later, private one.
+async fn old_and_new(fixture: &Fixture, notes: usize) -> [String; 2] {
+    let copied = mail(ANN, "old", |mail| {
+        mail.is_bulk = true;
+        mail.cc = vec![person(MANAGER)];
+    });
+    let old = deliver(fixture, ANN, "mail:a", copied).await;
+    assert_eq!(reply_with(fixture, &old, None).await.cc, [MANAGER]);
+    for _ in 0..notes {
+        fixture.update(&old, |request| request.comment = comment("Noted", false)).await.unwrap();
+    }
+    fixture.move_to(&old, Status::Resolved).await;
+    fixture.pass(60).await;
+
+    let private = mail(ANN, "new", |mail| {
+        mail.is_bulk = true;
+        mail.subject = "In private".to_owned();
+        mail.sender_risk = Some(SenderRisk::Unproven);
+    });
+    [old, deliver(fixture, ANN, "mail:b", private).await]
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_after_a_merge_continues_only_the_thread_of_the_newest_mail() {
+    for (keeps_new, notes) in [(true, 0), (false, 0), (true, 60)] {
+        let fixture = Fixture::start();
+        let [old, new] = old_and_new(&fixture, notes).await;
+        let (merged, kept) = if keeps_new { (old, new) } else { (new, old) };
+        merge(&fixture, &merged, &kept).await.unwrap();
+
+        let ticket_id = kept.clone();
+        let last_entry = GetTicketRequest { ticket_id, page_size: 1, ..Default::default() };
+        let proposed = fixture.call("root", last_entry).await.unwrap().recipients.unwrap();
+        assert_eq!((proposed.to, proposed.cc.len()), (vec![ANN.to_owned()], 0));
+
+        fixture.call("root", answer(&kept, Status::Open)).await.unwrap();
+        let sent = fixture.sent().into_iter().rfind(|sent| sent.thread == kept).unwrap().mail;
+        assert_eq!((sent.cc.len(), &*sent.quoted_text), (0, "new"), "{keeps_new}, {notes}");
+        assert_eq!((&*sent.subject, sent.references), ("Re: In private", vec!["new".to_owned()]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeline_is_in_order_of_time_after_a_merge() {
+    let fixture = Fixture::start();
+    let [old, new] = old_and_new(&fixture, 0).await;
+    merge(&fixture, &old, &new).await.unwrap();
+    assert_eq!(fixture.texts(&new).await, ["old", "Tonight", "new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn remaining_ticket_gains_the_fields_that_it_lacks_but_no_text_about_another_customer() {
+    let field = |key: &str, kind: FieldKind, options: &[&str]| CustomField {
+        key: key.to_owned(),
+        name: key.to_owned(),
+        kind: kind.into(),
+        options: crate::service_test::list(options),
+        required: false,
+    };
+    for (customer, order) in [(ANN, Some("4711")), (BOB, None)] {
+        let fixture = Fixture::start();
+        let fields = vec![
+            field("order", FieldKind::Text, &[]),
+            field("seat", FieldKind::Text, &[]),
+            field("product", FieldKind::Choice, &["flight"]),
+        ];
+        fixture.configure(|settings| settings.fields = fields).await.unwrap();
+        let kept = write(&fixture, ANN, "mail:a", "one").await;
+        let merged = write(&fixture, customer, "mail:b", "two").await;
+        for (id, key, value) in [
+            (&kept, "seat", "1A"),
+            (&merged, "seat", "9F"),
+            (&merged, "order", "4711"),
+            (&merged, "product", "flight"),
+        ] {
+            let filled = changes(|changes| changes.fields = [(key.into(), value.into())].into());
+            fixture.update(id, |request| request.changes = filled).await.unwrap();
+        }
+
+        merge(&fixture, &merged, &kept).await.unwrap();
+        let fields = fixture.ticket(&kept).await.fields;
+        let values = ["seat", "product", "order"].map(|key| fields.get(key).map(String::as_str));
+        assert_eq!(values, [Some("1A"), Some("flight"), order]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -422,4 +509,42 @@ async fn redaction_waits_for_the_cell_of_a_merged_ticket() {
     fixture.pass(2).await;
     let texts = fixture.texts(&merged).await;
     assert!(texts.iter().any(|text| text == "PIN ███"), "{texts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_repeats_no_redacted_text_that_the_customer_has_quoted() {
+    const CARD: &str = "4111 1111 1111 1234";
+    for step in ["none", "merge", "split"] {
+        let fixture = Fixture::start();
+        let mut id = write(&fixture, ANN, "mail:a", CARD).await;
+        let entries = fixture.read("root", &id).await.unwrap().entries;
+        let redact = RedactEntryRequest {
+            ticket_id: id.clone(),
+            sequence: entries.iter().find(|entry| entry.text == CARD).unwrap().sequence,
+            texts: vec![CARD.to_owned()],
+            ..Default::default()
+        };
+        fixture.call("root", redact).await.unwrap();
+        fixture.pass(1).await;
+        let other = write(&fixture, ANN, "mail:b", "other").await;
+        fixture.pass(1).await;
+
+        let mut quoting = mail(ANN, "again", |mail| mail.subject = format!("Re: {CARD}"));
+        quoting.text = format!("Any news?\n> {CARD}");
+        deliver(&fixture, ANN, "mail:a", quoting).await;
+        if step == "merge" {
+            merge(&fixture, &id, &other).await.unwrap();
+            id = other;
+        } else if step == "split" {
+            let entries = fixture.read("root", &id).await.unwrap().entries;
+            let sequence = entries.iter().find(|entry| entry.text.contains(CARD)).unwrap().sequence;
+            let request = SplitTicketRequest { ticket_id: id, sequence, ..Default::default() };
+            id = fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id;
+        }
+
+        fixture.call("root", answer(&id, Status::Open)).await.unwrap();
+        let sent = fixture.sent().into_iter().rfind(|sent| sent.thread == id).unwrap();
+        assert!(!format!("{sent:?}").contains("4111"), "{step}: {sent:?}");
+        assert_eq!(sent.mail.references, ["again"], "{step}");
+    }
 }

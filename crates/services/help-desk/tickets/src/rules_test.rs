@@ -265,6 +265,24 @@ async fn new_time_rule_is_previewed_and_reaches_old_tickets_but_no_unanswered_on
 }
 
 #[tokio::test(start_paused = true)]
+async fn time_rule_that_would_act_on_waiting_tickets_at_once_needs_a_confirmation() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    fixture.pass(3 * DAY).await;
+    let old = |days| after_days(days, rule("Old", Trigger::Unresolved, &[], tagging("old")));
+    let disabled = Rule { disabled: true, ..old(2) };
+
+    // It can be new, shortened or enabled.
+    assert_eq!(fixture.set_rules(vec![old(2)]).await, Err(ErrorReason::NotAllowed));
+    for harmless in [old(30), disabled] {
+        fixture.set_rules(vec![harmless]).await.unwrap();
+        assert_eq!(fixture.set_rules(vec![old(2)]).await, Err(ErrorReason::NotAllowed));
+    }
+    fixture.pass(1).await;
+    assert!(fixture.ticket(&id).await.tags.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn preview_refuses_an_unknown_variable() {
     let fixture = Fixture::start();
     let reply = replying("{{order}} is late", Status::Unspecified);

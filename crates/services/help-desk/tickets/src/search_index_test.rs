@@ -274,3 +274,20 @@ async fn excerpt_shows_the_words_that_the_subject_lacks() {
     assert_eq!(excerpt, [("…Größe It was seen in ", false), ("Lisbon", true), (" today", false)]);
     assert!(found.from_note && found.subject.iter().any(|span| span.matches));
 }
+
+#[tokio::test(start_paused = true)]
+async fn search_finds_the_first_and_the_newest_messages_of_a_long_ticket() {
+    let (fixture, _index) = with_index();
+    let id = fixture.create(|request| request.description = comment("Lisbon", false)).await;
+    let filler = "word ".repeat(12_000);
+    for text in std::iter::repeat_n(filler.as_str(), 12).chain(["Porto"]) {
+        fixture.update(&id, |request| request.comment = comment(text, false)).await.unwrap();
+    }
+
+    for word in ["Lisbon", "Porto"] {
+        let request = SearchTicketsRequest { query: word.to_owned(), ..Default::default() };
+        let found = fixture.call(GRACE, request).await.unwrap().matches;
+        assert_eq!(found.len(), 1, "{word}");
+        assert!(found[0].excerpt.iter().any(|span| span.matches && span.text == word), "{word}");
+    }
+}

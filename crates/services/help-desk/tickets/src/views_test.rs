@@ -39,16 +39,19 @@ async fn agent_sees_their_queues_and_the_tickets_that_involve_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tickets_that_no_agent_can_serve_are_shown_to_all_resident_agents() {
+async fn tickets_that_no_agent_can_serve_are_shown_only_to_supervisors() {
     let node = Node::start();
     let tickets = [
         ticket(1, "removed", |_| {}),
         ticket(2, "city-zh", |_| {}),
         ticket(3, LEISURE, |ticket| ticket.account = "mail-de".to_owned()),
+        ticket(4, "", |ticket| ticket.account = "removed".to_owned()),
+        involving(GRACE, ticket(5, "removed", |_| {})),
     ];
     node.put(1, tickets).await;
-    assert_eq!(node.list(FELIX, "unassigned").await, [3, 2, 1]);
-    assert_eq!(node.list(GRACE, "unassigned").await, [2, 1]);
+    assert!(node.list(FELIX, "unassigned").await.is_empty());
+    assert_eq!(node.list(GRACE, "unassigned").await, [5]);
+    assert_eq!(node.list("sam", "unassigned").await, [5, 4, 3, 2, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,6 +152,44 @@ async fn request_narrows_a_view_by_queue_or_channel() {
     let chats =
         TicketConditions { channels: vec![TicketChannel::Chat.into()], ..Default::default() };
     assert_eq!(node.list_with("sam", "unassigned", narrowed(chats)).await, [5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_part_of_a_filter_narrows_a_view() {
+    let node = Node::start();
+    let special = ticket(2, TRAVEL, |ticket| {
+        ticket.assignee = GRACE.to_owned();
+        ticket.problem_id = "T1-9".to_owned();
+        ticket.live = true;
+        ticket.tier = 2;
+        ticket.set_status(TicketStatus::Open);
+    });
+    let resolved = ticket(3, TRAVEL, |other| {
+        *other = crate::v1::Ticket { ticket_id: "T1-3".to_owned(), ..special.ticket().clone() };
+        other.set_status(TicketStatus::Resolved);
+    });
+    node.put(1, [ticket(1, TRAVEL, |ticket| ticket.with_bot = true), special, resolved]).await;
+
+    let parts: [fn(&mut TicketFilter); 8] = [
+        |filter| (filter.account, filter.customer) = ("mail-us".into(), "customer-2".into()),
+        |filter| filter.assignee = Some(GRACE.to_owned()),
+        |filter| filter.mine = true,
+        |filter| filter.problem_id = "t1-9".to_owned(),
+        |filter| filter.live = true,
+        |filter| filter.escalated = true,
+        |filter| filter.without_bot = true,
+        |filter| filter.conditions.get_or_insert_default().push_statuses(TicketStatus::Open),
+    ];
+    for set in parts {
+        let mut filter = TicketFilter::default();
+        set(&mut filter);
+        assert_eq!(node.list_with(GRACE, "active", filter.clone()).await, [2], "{filter:?}");
+    }
+
+    let filter = Some(TicketFilter { assignee: Some(GRACE.to_owned()), ..Default::default() });
+    let request = ListTicketsRequest { view_id: "unassigned".into(), filter, ..Default::default() };
+    let refused = node.call(GRACE, request).await.err();
+    assert_eq!(refused, Some(proto_api::v1::ErrorReason::FieldInvalid));
 }
 
 #[tokio::test(start_paused = true)]
