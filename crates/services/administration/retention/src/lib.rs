@@ -117,11 +117,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_audit_log_expires_until_periods_are_set() {
+    async fn nothing_expires_until_periods_are_set() {
         let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
         let store = &context.store;
-        let defaults =
-            v1::RetentionSettings { audit_days: 365, purge_hours: 24, ..Default::default() };
+        let defaults = v1::RetentionSettings { purge_hours: 24, ..Default::default() };
         assert_eq!(get(store).await.unwrap().settings, Some(defaults));
         let request = v1::SetRetentionSettingsRequest {
             request_id: "r1".to_owned(),

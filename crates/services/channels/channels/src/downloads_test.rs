@@ -53,7 +53,7 @@ async fn file_that_is_missing_once_arrives_with_its_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn downloads_count_against_the_senders_daily_budget() {
+async fn download_beyond_the_senders_daily_budget_follows_later() {
     let node = Fixture::start().await;
     let content = FileContent::Remote("m1".to_owned());
     let video = InboundFile { name: "a.mp4".to_owned(), content, content_id: String::new() };
@@ -62,10 +62,15 @@ async fn downloads_count_against_the_senders_daily_budget() {
 
     // Each has 24 MiB.
     assert_eq!(downloads(&node), 10);
-    let remark = "a.mp4 was not accepted: the sender has used up their daily budget for files";
+    let remark = "The file a.mp4 is delayed and will follow.";
     assert!(node.texts("c1-1")[0].contains(remark), "{:?}", node.texts("c1-1"));
     send_photo(&node, "ann").await;
     assert_eq!(downloads(&node), 11);
+
+    skip(86_400).await;
+    wait(5).await;
+    let late = "[The file a.mp4 belongs to an earlier message.]".to_owned();
+    assert_eq!(node.world.messages("c1-1")[1..], [(late, 1)]);
 }
 
 #[tokio::test(start_paused = true)]

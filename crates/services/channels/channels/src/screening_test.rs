@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use channel_adapter::{Event, InboundMessage, Mailbox, SenderCheck};
+use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, Mailbox, SenderCheck};
 use records::{Key, Record, Txn};
 use service_kit::HOUR_MS;
 use service_kit::block_list::{BLOCK_KIND, Blocked};
 
 use crate::budget::REQUESTS_PER_SENDER;
-use crate::fixture_test::{CHAT, Fixture, MAIL, mail, wait};
+use crate::fixture_test::{CHAT, Fixture, MAIL, mail, wait, written};
 use crate::v1::*;
 
 const EVE: &str = "eve@spam.example";
@@ -152,4 +152,33 @@ async fn suspended_mail_becomes_no_ticket_when_it_is_delivered_again_without_an_
         node.receive(MAIL, message).await;
     }
     assert_eq!((suspended(&node).await.len(), ticket_count(&node)), (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_of_a_suspended_message_stay_at_the_provider_when_room_is_short() {
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 1;
+    let node = Fixture::with(config).await;
+    block(&node, Blocked::Phone("+49691234567"));
+    for number in 0..5 {
+        node.write(CHAT, "49691234567", &format!("{number}{}", "x".repeat(14_000))).await;
+    }
+    let post = async |text: &str, content| {
+        let file = InboundFile { name: "a.png".to_owned(), content, content_id: String::new() };
+        let message = InboundMessage { files: vec![file], ..written("49691234567", text) };
+        node.post(CHAT, "signed", vec![Event::Message(message)]).await
+    };
+
+    assert_eq!(post("look", FileContent::Remote("m1".to_owned())).await, 200);
+    assert_eq!(node.world.provider(CHAT, |provider| provider.downloads), 0);
+    let id = suspended(&node).await.into_iter().find(|entry| entry.size_bytes == 4).unwrap().id;
+    let release = ReleaseSuspendedMessageRequest { request_id: node.id(), id, always_allow: false };
+    node.call(release).await.unwrap();
+    wait(5).await;
+    let files = Vec::from_iter(node.world.messages("c1-1").into_iter().map(|message| message.1));
+    assert_eq!(files, [0, 1]);
+
+    // A file that came with its message cannot be fetched, so the provider must deliver both again.
+    assert_ne!(post("and this", FileContent::Inline("png".into())).await, 200);
+    assert_eq!(suspended(&node).await.len(), 5);
 }

@@ -978,3 +978,12 @@ async fn no_file_expires_while_the_date_is_in_doubt() {
     let read = cluster.nodes[0].get(&owner("ann"), &stored.id).await;
     assert_eq!(read.unwrap().0, stored);
 }
+
+#[tokio::test(start_paused = true)]
+async fn customer_can_send_more_than_500_files_in_a_year() {
+    let cluster = Cluster::start();
+    for number in 0..501 {
+        let bytes = Bytes::from(format!("invoice {number}"));
+        cluster.nodes[0].put_inbound(&owner("ann"), "a.txt", bytes, false).await.unwrap();
+    }
+}

@@ -11,16 +11,16 @@ use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::refusal;
 use requests::methods::Handlers;
-use service_kit::testing::{FixedStaff, MemoryChannels};
+use service_kit::testing::{FixedStaff, MemoryChannels, set_retention};
 use service_kit::{
     Address, ChannelInfo, ClusterNode, CustomerProfile, Customers, DAY_MS, DataSubject, Event,
-    Snapshot,
+    Retention, Snapshot,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 use tokio::time::{Instant, sleep};
 use types::routing_config::{Pool, Requirement};
 
-use crate::stored::{EntryRecord, ReinforcementRecord};
+use crate::stored::{Affected, EntryRecord, ReinforcementRecord};
 use crate::texts::Texts;
 use crate::v1::*;
 
@@ -531,7 +531,7 @@ async fn undo_spares_the_overrides_of_supervisors_and_other_incidents() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
+async fn scheduled_incident_opens_and_resolves_by_itself() {
     let fixture = Fixture::start();
     fixture.add_playbook().await;
     let scheduled = IncidentDetails {
@@ -547,8 +547,22 @@ async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
         fixture.clock.advance_ms(DAY_MS);
         fixture.run_for(1).await;
     }
-    fixture.clock.advance_ms(365 * DAY_MS);
-    fixture.run_for(1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn incident_and_its_affected_customers_last_as_long_as_reports() {
+    let fixture = Fixture::start();
+    fixture.wait("c2-1", "web-us", "ann");
+    let id = fixture.open(details(QUEUE)).await;
+    fixture.resolve(&id).await;
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.states().await, [IncidentState::Resolved]);
+    assert_eq!(fixture.affected().await.len(), 1);
+
+    let periods = Retention { report_days: 800, ..Retention::default() };
+    set_retention(&fixture.context.store, &periods).await;
+    fixture.pass(0).await;
+    assert_eq!(Snapshot(fixture.memory.groups[2].records()).all::<Affected>().unwrap(), []);
     let entries = fixture.context.store.local_control().all::<EntryRecord>();
     assert_eq!((fixture.states().await, entries.unwrap()), (vec![], vec![]));
 }

@@ -8,10 +8,10 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::visibility::may_qualify;
 use service_kit::agent_plans::AgentDevelopment;
-use service_kit::testing::FixedStaff;
+use service_kit::testing::{FixedStaff, set_retention};
 use service_kit::{
-    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Schedules, Settings as _, TrainingCopies,
-    TrainingTask, TrainingTitles,
+    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Retention, Schedules, Settings as _,
+    TrainingCopies, TrainingTask, TrainingTitles,
 };
 use service_testkit::{
     MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing, provide,
@@ -322,4 +322,39 @@ fn limited_supervisor_cannot_qualify_an_agent_for_another_queue() {
     assert!(allows(|agent| _ = agent.skills.insert("travel".parse().unwrap(), Level(1))));
     assert!(!allows(|agent| _ = agent.skills.insert("account".parse().unwrap(), Level(1))));
     assert!(!allows(|agent| agent.team = "europe".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_training_lasts_as_long_as_reports_and_unfinished_training_stays() {
+    let fixture = Fixture::start();
+    fixture.start_runner();
+    let assigned = fixture.call("sue", training("account", 3)).await.unwrap();
+    fixture.complete("sue", &assigned.assignment.unwrap().training_id).await.unwrap();
+    fixture.call("sue", training("account", 4)).await.unwrap();
+    let states = async || {
+        let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap();
+        Vec::from_iter(listed.assignments.iter().map(v1::TrainingAssignment::state))
+    };
+
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(states().await, [TrainingState::Open, TrainingState::Completed]);
+
+    let periods = Retention { report_days: 800, ..Retention::default() };
+    set_retention(&fixture.context.store, &periods).await;
+    fixture.pass(0).await;
+    assert_eq!(states().await, [TrainingState::Open]);
+}
+
+#[tokio::test]
+async fn scorecards_are_refused_once_a_part_of_their_month_is_deleted() {
+    let fixture = Fixture::start();
+    let current = fixture.call("sue", v1::GetScorecardsRequest::default()).await.unwrap();
+    let request = v1::GetScorecardsRequest { month: current.month, ..Default::default() };
+    let periods = Retention { report_days: 90, ..Retention::default() };
+    set_retention(&fixture.context.store, &periods).await;
+
+    fixture.clock.advance_ms(55 * DAY_MS);
+    assert_eq!(fixture.call("sue", request.clone()).await.unwrap().board, current.board);
+    fixture.clock.advance_ms(35 * DAY_MS + 1);
+    assert_eq!(fixture.call("sue", request).await, Err(ErrorReason::NotAllowed));
 }

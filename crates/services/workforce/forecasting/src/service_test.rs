@@ -371,3 +371,29 @@ async fn mail_has_the_target_of_its_tickets() {
     fixture.record_mail(6);
     assert_eq!(fixture.day("2027-04-14").await.reply_within_s, Some(3_600.0));
 }
+
+#[tokio::test]
+async fn replacement_without_rows_is_refused() {
+    let fixture = Fixture::with_history(100);
+    fixture.import("date,00:00,00:30\n2027-03-23,7,0\n", false).await.unwrap();
+    for empty in ["", "\n", "time,contacts\n"] {
+        assert_eq!(fixture.import(empty, true).await, Err(ErrorReason::FieldInvalid));
+    }
+    assert_eq!(fixture.day("2027-03-23").await.imported_days, 1);
+}
+
+#[tokio::test]
+async fn agents_take_as_many_conversations_at_once_as_routing_gives_them() {
+    let chats = MAIL_ROUTING.replace(r#"queue = "chat""#, r#"queue = "account-de""#);
+    let chats = chats.replace("8h", "20s");
+    let limited = chats.replace("channel.web = {}", "channel.web = { count_max = 2 }");
+    let mixed = format!(
+        r#"{chats}agent.ben = {{ name = "Ben", site = "fra", languages = {{ en = 5 }}, capacity = 50 }}"#
+    );
+    let calls = chats.replace("channel.web", "channel.voice").replace(r#""web""#, r#""voice""#);
+    for (routing, expected) in [(&*chats, 4.0), (&*limited, 2.0), (&*mixed, 3.0), (&*calls, 1.0)] {
+        let fixture = Fixture::with_routing(routing);
+        fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
+        assert_eq!(fixture.day("").await.staffing.unwrap().concurrency, Some(expected));
+    }
+}

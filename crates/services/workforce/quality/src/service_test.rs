@@ -8,8 +8,8 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
-use service_kit::testing::{FixedStaff, MemoryTickets};
-use service_kit::{Address, Coaching, DAY_MS, DataSubject, Redaction, TrainingTask};
+use service_kit::testing::{FixedStaff, MemoryTickets, set_retention};
+use service_kit::{Address, Coaching, DAY_MS, DataSubject, Redaction, Retention, TrainingTask};
 use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 
 use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
@@ -388,7 +388,18 @@ async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
     fixture.call("sue", scoring("c1-1", 1, Yes)).await.unwrap();
     fixture.pass(14 * DAY_MS).await;
     assert_eq!(fixture.list("sue").await.len(), 1);
-    fixture.pass(400 * DAY_MS).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn review_lasts_as_long_as_reports() {
+    let fixture = Fixture::start();
+    fixture.submit(ID, Yes).await;
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.scores().await, [("ada".to_owned(), 1.0)]);
+
+    let periods = Retention { report_days: 800, ..Retention::default() };
+    set_retention(&fixture.context.store, &periods).await;
+    fixture.pass(0).await;
     assert_eq!(fixture.list("sue").await, []);
 }
 

@@ -8,9 +8,9 @@ use platform::WallClock as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use service_kit::agent_plans::AgentDuty;
-use service_kit::testing::FixedStaff;
+use service_kit::testing::{FixedStaff, set_retention};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, HOUR_MS, HistoryRows, MINUTE_MS, StatusPeriod, Transaction,
+    CONTROL_GROUP, DAY_MS, HOUR_MS, HistoryRows, MINUTE_MS, Retention, StatusPeriod, Transaction,
 };
 use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide};
 
@@ -595,4 +595,56 @@ async fn payroll_has_an_agent_who_has_left_the_routing_configuration() {
     fixture.service.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
     let csv = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap().csv;
     assert!(csv.contains("zoe,zoe,,2027-01-18,2027-01-18,7.00,"), "{csv}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn shifts_and_requests_last_as_long_as_reports_and_payroll_is_then_refused() {
+    let fixture = Fixture::start(&[]).await;
+    fixture.start_runner();
+    let id = fixture.create("ann", request(Kind::TimeOff, &[], at(2, 0)..at(3, 0))).await.unwrap();
+    fixture.answer("sue", &id, Action::Approve).await.unwrap();
+    let paid = fixture.payroll("2027-01-18", "2027-01-24").await.unwrap();
+
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.payroll("2027-01-18", "2027-01-24").await.unwrap(), paid);
+    assert_eq!(fixture.day("ann", 2).await, [(Activity::TimeOff, 0..24)]);
+    for user in ["ann", "sue"] {
+        assert_eq!(fixture.list(user).await.requests.len(), 1);
+    }
+
+    let periods = Retention { report_days: 800, ..Retention::default() };
+    set_retention(&fixture.context.store, &periods).await;
+    fixture.pass(0).await;
+    assert_eq!(fixture.day("ann", 2).await, []);
+    assert_eq!(fixture.day("ann", 0).await, []);
+    assert_eq!(fixture.list("sue").await.requests, []);
+    let payroll = fixture.payroll("2027-01-18", "2027-01-24").await;
+    assert_refused(payroll, ErrorReason::NotAllowed, "retention");
+}
+
+#[tokio::test]
+async fn leaver_keeps_their_name_and_night_hours_in_the_payroll_of_their_site() {
+    let fixture = Fixture::start(&[]).await;
+    let id = fixture.create("sue", request(Kind::Overtime, &["ben"], at(4, 6)..at(4, 7))).await;
+    fixture.answer("ben", &id.unwrap(), Action::Accept).await.unwrap();
+    let payroll = async |site: &str, caller: Principal| {
+        let request = v1::ExportPayrollRequest {
+            first_date: "2027-01-18".to_owned(),
+            last_date: "2027-01-21".to_owned(),
+            site: site.to_owned(),
+        };
+        fixture.call_as(caller, request).await.unwrap().rows
+    };
+    let sue = |sites: &[&str]| Principal {
+        sites: sites.iter().map(ToString::to_string).collect(),
+        ..STAFF.principal("sue")
+    };
+    let before = payroll("fra", sue(&[])).await;
+
+    fixture.edit_routing(|routing| routing.agents.retain(|id, _| id.as_str() != "ben"));
+    assert_eq!(payroll("", sue(&[])).await, before);
+    assert_eq!(payroll("fra", sue(&[])).await, before);
+    assert_eq!(payroll("", sue(&["fra"])).await, before);
+    assert_eq!(payroll("sha", sue(&[])).await, []);
+    assert_eq!(payroll("", sue(&["sha"])).await, []);
 }
