@@ -35,6 +35,7 @@ pub mod erasures;
 mod failures;
 mod fence;
 mod first_name;
+mod given_addresses;
 mod idle;
 pub mod kinds;
 mod links;
@@ -125,6 +126,7 @@ pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
 pub use first_name::first_name;
+pub use given_addresses::{GivenAddress, contact_address};
 pub use keyring::token;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
@@ -142,6 +144,7 @@ pub use links::{
     TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingCopies, TrainingTask,
     TrainingTitles, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
+pub use links::{AddressHolder, AddressUse, ListedTicket};
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};
 pub use opening_hours::BusinessTime;

@@ -41,6 +41,7 @@ pub use models::{
     ToolCall, ToolRound, Transcription,
 };
 pub use search::{Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource};
+pub use tickets::ListedTicket;
 pub use tickets::{
     ChannelChange, ChatMention, CustomerAccess, CustomerRequests, Delivery, Dialogue, Dialogues,
     EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageRelation, NewTicket,
@@ -666,6 +667,26 @@ pub struct DataSubject {
     pub conversation_ids: Vec<String>,
 }
 
+/// How an address occurs in the data of an identity whose ID is something else.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AddressUse {
+    /// The identity's customer has given it as their own, and has proven that.
+    Confirmed,
+    /// They have given it without proof, or the identity is shared with another address's owner.
+    Unconfirmed,
+    /// The address has sent or received mail in the identity's ticket with this ID.
+    Participant(String),
+}
+
+/// An identity in whose data an address occurs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AddressHolder {
+    /// The identity.
+    pub identity: Address,
+    /// How the address occurs.
+    pub usage: AddressUse,
+}
+
 /// Exports, erases and redacts what one service stores about a customer.
 ///
 /// Export and erasure ask every cell. An erasure runs within a [`Fence`](crate::Fence), so it must delete through
@@ -677,6 +698,25 @@ pub trait PersonalData: Send + Sync {
         &self,
         subject: &DataSubject,
     ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal>;
+
+    /// Returns the exported kinds that have what staff or other people wrote, and so are not for the
+    /// customer to read. Such a value can name a message in `messageId`, and files in `fileIds`, which
+    /// the export then sets apart too.
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Returns the identities in whose data a [`contact_address`](crate::contact_address) occurs. A
+    /// service needs this only if it stores an address that is not the customer's ID.
+    async fn holders(&self, _address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    /// Removes an address from the data of its [`Self::holders`], and keeps the rest of it. This is
+    /// idempotent, and runs as [`Self::erase`] does.
+    async fn forget(&self, _address: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
 
     /// Deletes the stored data. This is idempotent, and runs within
     /// [`Store::read_write_after_barriers`](crate::Store::read_write_after_barriers).

@@ -56,7 +56,7 @@ impl Pages<'_> {
         }
     }
 
-    fn next_records(&mut self) -> BoxFuture<'_, Result<Option<QueryResult>, Refusal>> {
+    pub(crate) fn next_records(&mut self) -> BoxFuture<'_, Result<Option<QueryResult>, Refusal>> {
         Box::pin(async move {
             let Some(scan) = self.remaining.clone() else {
                 return Ok(None);

@@ -141,6 +141,17 @@ pub enum RequestVisibility {
     NoRequests,
 }
 
+/// A ticket in the list of what an erasure deletes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ListedTicket {
+    /// The ticket's ID.
+    pub ticket_id: String,
+    /// The subject.
+    pub subject: String,
+    /// The customer's name. May be empty.
+    pub customer_name: String,
+}
+
 /// Relates staff to customers through the customers' tickets.
 #[async_trait::async_trait]
 pub trait CustomerRequests: Send + Sync {
@@ -162,6 +173,18 @@ pub trait CustomerRequests: Send + Sync {
     /// # Errors
     /// Returns `PERMISSION_DENIED` if they may not.
     async fn check_contact(&self, caller: &Principal, identity: &Address) -> Result<(), Refusal>;
+
+    /// Returns up to `limit` of an identity's tickets, whoever created them, without an access check.
+    ///
+    /// # Errors
+    /// Returns a failure to reach one of the account's cells.
+    async fn tickets_of(
+        &self,
+        _identity: &Address,
+        _limit: usize,
+    ) -> Result<Vec<ListedTicket>, Refusal> {
+        Ok(Vec::new())
+    }
 }
 
 /// A ticket as the destination of a customer's message.
