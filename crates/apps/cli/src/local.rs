@@ -290,9 +290,10 @@ fn node_failure(error: impl Borrow<NodeError>) -> CliError {
         NodeError::RoutingConfig(_) => failure
             .with_exit(Exit::Refused)
             .with_hint("fix the routing configuration, then run the command again"),
-        NodeError::DataTooOld { .. } => failure
-            .with_exit(Exit::Refused)
-            .with_hint("the same command with --data DIR and an empty directory"),
+        NodeError::DataTooOld { .. } => failure.with_exit(Exit::Refused).with_hint(
+            "the same command with --data DIR and an empty directory, and then antiphon import \
+             antiphon FILE",
+        ),
         NodeError::ReleaseTooOld { .. } => {
             failure.with_exit(Exit::Refused).with_hint("the same command with a newer release")
         }

@@ -28,7 +28,9 @@ pub enum NodeError {
     /// A development build from before the first release wrote the data.
     #[error(
         "the data in {dir} is from a development build before 0.3.0, whose format no release reads \
-         ({dir}/format names an older format or is missing)"
+         ({dir}/format names an older format or is missing); run `antiphon export` with that build, \
+         and import the file into a new cluster; this does not carry passwords, settings, reports \
+         or opt-outs (see docs/reference/compatibility.md)"
     )]
     DataTooOld {
         /// The path of the data directory.

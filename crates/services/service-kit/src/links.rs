@@ -101,8 +101,14 @@ pub struct Links {
     pub widgets: Link<dyn HelpWidgets>,
     /// Provided by `knowledge`.
     pub portable_articles: Link<dyn Portable>,
+    /// Provided by `tickets`.
+    pub portable_blocks: Link<dyn Portable>,
     /// Provided by `customers`.
     pub portable_customers: Link<dyn Portable>,
+    /// Provided by `customers`.
+    pub portable_erasures: Link<dyn Portable>,
+    /// Provided by `channels`.
+    pub portable_opt_outs: Link<dyn Portable>,
     /// Provided by `desk`.
     pub portable_replies: Link<dyn Portable>,
     /// Provided by `tickets`.
@@ -155,6 +161,20 @@ impl<T: ?Sized> Link<T> {
     /// Later calls have no effect.
     pub fn set(&self, service: &Arc<T>) {
         self.0.set(Arc::downgrade(service)).ok();
+    }
+
+    /// Provides a service that nothing else holds, and keeps it alive until the node stops.
+    pub fn set_owned(&self, context: &crate::ServiceContext, service: Arc<T>)
+    where
+        T: Send + Sync + 'static,
+    {
+        self.set(&service);
+        let stop = context.stop.clone();
+        let keep = async move {
+            stop.cancelled().await;
+            drop(service);
+        };
+        context.env.edge.spawn("linked service", keep).detach();
     }
 
     /// Returns the service.

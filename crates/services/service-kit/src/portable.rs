@@ -4,16 +4,25 @@
 //! Times are in Unix milliseconds. A value that is missing from the JSON is empty.
 //!
 //! Invariant: an import adds only what is missing, emits no event, and sends nothing.
+//!
+//! Invariant: an item that has an audience refuses unknown keys. One such as `private` can be meant
+//! to hide it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::{ErrorReason, Refusal};
 use records::limits::TXN_BYTES_MAX;
-use requests::errors::{is_permanent, is_transient};
+use records::{Order, Scan};
+use requests::errors::{is_permanent, is_transient, quorum_lost};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Store, Transaction, contended};
+use crate::{Address, Entity, Store, Transaction, contended, require};
+
+/// The records in a page of [`page_of`].
+const PAGE_RECORDS: u32 = 500;
+const CONCURRENT_READS: usize = 64;
 
 /// The start of the ID of a thread from a mailbox file. Each of its parts has only its own tags.
 pub const MBOX_ID_PREFIX: &str = "mbox/";
@@ -41,6 +50,14 @@ pub enum Item {
     CannedReply(CannedReply),
     /// An article in one language.
     Article(Box<Article>),
+    /// The numbers or apps of a channel account, to which its opt-outs apply.
+    Sender(Sender),
+    /// A customer's wish for no messages.
+    OptOut(OptOut),
+    /// An entry of the block list.
+    Block(Block),
+    /// An erased identity.
+    Erasure(Erasure),
 }
 
 /// A staff user, without a role and without a credential.
@@ -149,7 +166,7 @@ pub enum Priority {
 /// Items with the same ID are parts of one thread, and can come in any order. The
 /// earliest part gives the subject, and the most recently updated part gives the other values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct Thread {
     /// The ID, which must be the same in every import and unlike those of other sources, such as
     /// `shop.zendesk.com/42`.
@@ -176,6 +193,9 @@ pub struct Thread {
     pub assignee: Option<Staff>,
     /// The queue. If the cluster lacks it, the account's queue applies.
     pub queue: String,
+    /// The department in an export of data format 6, which does not say whether it was private.
+    #[serde(skip_serializing)]
+    pub department: String,
     /// The key of the ticket type. If the cluster lacks it, the default is used.
     #[serde(rename = "type")]
     pub type_key: String,
@@ -218,7 +238,7 @@ pub enum Author {
 
 /// A message or an internal note.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct Message {
     /// The ID, which must be unique within the thread and the same in every import.
     pub id: String,
@@ -287,7 +307,7 @@ pub struct File {
 
 /// A canned reply.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct CannedReply {
     /// The ID at the source, by which a later import recognizes it under another shortcut. May be empty.
     #[serde(skip)]
@@ -305,7 +325,7 @@ pub struct CannedReply {
 
 /// An article in one language.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct Article {
     /// The ID at the source, by which a later import recognizes it under another slug. May be empty.
     #[serde(skip)]
@@ -328,6 +348,62 @@ pub struct Article {
     pub draft: bool,
     /// The images that the body shows.
     pub images: Vec<File>,
+}
+
+/// The numbers or apps through which a channel account has sent. Its opt-outs also apply to another
+/// account that uses one of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sender {
+    /// The channel account, which the cluster may no longer have.
+    pub account: String,
+    /// A hash of each number or app, starting with the latest.
+    pub hashes: Vec<String>,
+}
+
+/// A customer's wish for no messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OptOut {
+    /// The hash of the account and the address.
+    pub hash: String,
+    /// When the customer asked for it.
+    pub created_ms: u64,
+    /// True if the customer has blocked the account, so that their next message ends it.
+    pub ends_with_next_message: bool,
+}
+
+/// An entry of the block list. It has either a value or a hash.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Block {
+    /// `customer`, `network`, `email`, `domain` or `phone`.
+    pub kind: String,
+    /// For a customer, the channel account.
+    pub account: String,
+    /// The ID, address, domain or number.
+    pub value: String,
+    /// The hash of a value that is no longer known, or that residency keeps out of the export.
+    pub hash: String,
+    /// When the block ends, or 0 if it never does.
+    pub expires_ms: u64,
+}
+
+/// An erased identity, which later imports leave out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Erasure {
+    /// The hash of the account and the address, or a [`source_key`].
+    pub hash: String,
+}
+
+/// Checks the form of a hash that becomes a record's ID.
+///
+/// # Errors
+/// Returns `FIELD_INVALID` unless it has 32 lowercase hexadecimal digits.
+pub fn check_hash(hash: &str) -> Result<(), Refusal> {
+    let is_hex = hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    require(hash.len() == 32 && is_hex, "hash", "must have 32 lowercase hexadecimal digits")
 }
 
 mod in_base64 {
@@ -470,4 +546,67 @@ pub async fn commit_together(store: &Store, all: Vec<(u32, Transaction)>) -> Res
         }
     }
     Ok(())
+}
+
+/// Returns a page of the records of one kind in `groups`, and the cursor of the next page.
+///
+/// # Errors
+/// Fails if a group does not answer, because an export must be complete.
+pub async fn page_of<E: Entity>(
+    store: &Store,
+    groups: Vec<u32>,
+    cursor: &str,
+) -> Result<(Vec<E>, String), Refusal> {
+    let scan = Scan { limit: PAGE_RECORDS, ..Scan::prefix(E::KIND, Order::Id, "") };
+    let (page, missing) = store.scan_in_turn::<E>(groups, scan, cursor).await?;
+    if !missing.is_empty() {
+        return Err(quorum_lost());
+    }
+    Ok((page.items.into_iter().map(|stored| stored.value).collect(), page.next_cursor))
+}
+
+/// Stores records whose IDs are hashes in each of the `cells` that lacks them. A hash does not tell
+/// its account, and so not its cell. Returns an outcome for each record.
+///
+/// # Errors
+/// Returns the refusal of [`commit_together`], or a failure to read.
+pub async fn add_hashed<E: Entity>(
+    store: &Store,
+    cells: &[u32],
+    records: &[E],
+    run: &dyn ImportRun,
+) -> Result<Vec<Outcome>, Refusal> {
+    let mut seen = BTreeSet::new();
+    let mut outcomes = Vec::new();
+    let mut reads = Vec::new();
+    for (position, record) in records.iter().enumerate() {
+        let id = record.id();
+        if let Err(refused) = check_hash(&id) {
+            outcomes.push(Outcome::of_refusal(refused)?);
+            continue;
+        }
+        outcomes.push(Outcome::of(Verdict::Existing));
+        if seen.insert(id.clone()) {
+            for &cell in cells {
+                let id = id.clone();
+                reads.push(async move {
+                    let found = store.get::<E>(cell, &id).await?;
+                    Ok::<_, Refusal>(found.is_none().then_some((cell, position)))
+                });
+            }
+        }
+    }
+    let lacking: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+
+    let mut transactions = Vec::new();
+    for (cell, position) in lacking.into_iter().flatten() {
+        outcomes[position].verdict = Verdict::Added;
+        let mut writes = Transaction::default();
+        writes.create(&records[position]);
+        transactions.push((cell, writes));
+    }
+    if !run.is_dry() {
+        commit_together(store, transactions).await?;
+    }
+    Ok(outcomes)
 }

@@ -14,6 +14,7 @@ use retention::v1::{RetentionSettings, SetRetentionSettingsRequest};
 use serde_json::{Value, json};
 use server::dev::DevOptions;
 use service_kit::DAY_MS;
+use tickets::v1::{AddBlockRequest, BlockKind, ListBlocksRequest};
 
 use crate::conversations::{client_of, env_with_running_clock, formed, formed_with};
 
@@ -169,6 +170,40 @@ async fn export_of_an_imported_export_is_the_same() {
 
     erase(&admins[0], "ann@example.com").await;
     skips_erased_and_expired(&admins, &first.replace("\"old\"", "\"older\"")).await;
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn export_carries_blocks_and_erasures() {
+    let (env, clock) = env_with_running_clock(6404);
+    let dev = formed(&env, false).await;
+    let admins = [client_of(&env, &dev.api_addresses()[..1])];
+    let history = history(clock.now_ms());
+    import(&admins, &history, false).await;
+    erase(&admins[0], "ann@example.com").await;
+    let blocked = [(BlockKind::Domain, "spam.example"), (BlockKind::Network, "192.0.2.7")];
+    for (kind, value) in blocked {
+        let value = value.to_owned();
+        let block = AddBlockRequest { kind: kind.into(), value, ..Default::default() };
+        admins[0].call(block).await.unwrap();
+    }
+    let moved = export(&admins[0]).await;
+    assert!(!moved.contains("ann@example.com"), "{moved}");
+    dev.shutdown().await;
+
+    let (env, _) = env_with_running_clock(6405);
+    let dev = formed(&env, false).await;
+    let admins = [client_of(&env, &dev.api_addresses()[..1])];
+    assert_eq!(import(&admins, &moved, false).await.skipped_items, 0);
+    assert!(added(&import(&admins, &moved, false).await).is_empty(), "a repeat adds nothing");
+    let blocks = admins[0].call(ListBlocksRequest::default()).await.unwrap().blocks;
+    let mut listed = Vec::from_iter(blocks.iter().map(|block| (block.kind(), &*block.value)));
+    listed.sort_by_key(|(_, value)| std::cmp::Reverse(*value));
+    assert_eq!(listed, blocked);
+
+    // An older file still has Ann's profile and ticket.
+    assert_eq!(import(&admins, &history, false).await.skipped_items, 2);
+    assert!(!export(&admins[0]).await.contains("ann@example.com"));
     dev.shutdown().await;
 }
 

@@ -85,7 +85,10 @@ pub enum BackupError {
     #[error("the backup needs {0}, but this is {version}", version = env!("CARGO_PKG_VERSION"))]
     TooNew(String),
     /// A development build from before the first release wrote the backup.
-    #[error("the backup is from a development build before 0.3.0, whose format no release reads")]
+    #[error(
+        "the backup is from a development build before 0.3.0, whose format no release reads; restore \
+         and export it with that build (see docs/reference/compatibility.md)"
+    )]
     TooOld,
     /// The backup, or one of its parts, is not in the given places.
     #[error("{0}")]

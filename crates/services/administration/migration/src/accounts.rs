@@ -21,6 +21,12 @@ const EMAIL: &str = "email";
 const NAME_BYTES_MAX: usize = 256;
 const NAMES_PER_COMMIT: usize = 500;
 
+/// A queue that an import adds.
+pub(crate) struct NewQueue {
+    pub(crate) id: String,
+    pub(crate) is_private: bool,
+}
+
 impl Service {
     /// Returns the first line of an export without the `excluded` accounts.
     pub(crate) fn header(&self, excluded: &BTreeSet<String>) -> Result<Header, Refusal> {
@@ -61,7 +67,7 @@ impl Service {
         self.context.channel_account(id).is_ok()
     }
 
-    fn has_queue(&self, id: &str) -> bool {
+    pub(crate) fn has_queue(&self, id: &str) -> bool {
         self.is_configured(&format!("queue/{id}"))
     }
 
@@ -85,8 +91,8 @@ impl Service {
         }
         let mut accounts = header.accounts;
         accounts.retain(|account| import.account.is_empty() && !self.has_account(&account.id));
-        let mut queues = header.queues;
-        queues.retain(|id| !self.has_queue(id));
+        let missing = header.queues.into_iter().filter(|id| !self.has_queue(id));
+        let queues = Vec::from_iter(missing.map(|id| NewQueue { id, is_private: false }));
         if !accounts.is_empty() || !queues.is_empty() {
             let stand_in = self.add_to_routing(&accounts, &queues, import.dry_run).await?;
             if import.dry_run && !accounts.is_empty() {
@@ -121,12 +127,12 @@ impl Service {
         Ok(if is_dry { stand_in } else { id })
     }
 
-    /// Adds accounts that are connected to nothing, and queues that every agent serves. Returns the
+    /// Adds accounts that are connected to nothing, and queues without members. Returns the
     /// account whose site and queue the new accounts get.
-    async fn add_to_routing(
+    pub(crate) async fn add_to_routing(
         &self,
         accounts: &[Account],
-        queues: &[String],
+        queues: &[NewQueue],
         is_dry: bool,
     ) -> Result<String, Refusal> {
         let context = &self.context;
@@ -159,8 +165,11 @@ impl Service {
                 json!(model.queue.as_str()),
             ));
         }
-        for id in queues {
-            toml.push_str(&format!("\n[queue.{}]\n", json!(id)));
+        for queue in queues {
+            toml.push_str(&format!("\n[queue.{}]\n", json!(queue.id)));
+            if queue.is_private {
+                toml.push_str("private = true\n");
+            }
         }
         let request = ApplyRoutingConfigRequest {
             request_id: context.env.random.uuid(),
@@ -184,7 +193,7 @@ impl Service {
         // The items find their accounts and queues in the local replica, which can lag.
         for _ in 0..REPLICA_POLLS_MAX {
             let is_visible = accounts.iter().all(|account| self.has_account(&account.id))
-                && queues.iter().all(|id| self.has_queue(id));
+                && queues.iter().all(|queue| self.has_queue(&queue.id));
             if is_dry || is_visible {
                 return Ok(model_id.to_string());
             }

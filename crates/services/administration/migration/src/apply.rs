@@ -254,6 +254,7 @@ impl Service {
         let mut items = self.prepare_all(import, batch.items, &mut pass.tally)?;
         self.screen(&mut items, &mut pass.tally).await?;
         self.restore_names(import, &mut items)?;
+        self.place_departments(&mut items, run.is_dry()).await?;
         let mut people = take_kind(&mut items, ItemKind::Staff);
         if import.source_kind() == SourceKind::Mbox {
             let mailbox = links.channels.get()?.info(&import.account);
@@ -279,12 +280,43 @@ impl Service {
         if !run.is_dry() {
             self.keep_names(import, named).await?;
         }
-        let outcomes = pass.import(&*threads, &items).await?;
+        let tickets = take_kind(&mut items, ItemKind::Thread);
+        let outcomes = pass.import(&*threads, &tickets).await?;
         // An export has all profiles. So does an API, unless it has dropped some.
         let kind = import.source_kind();
         if kind == SourceKind::Mbox || !(kind.is_file() || run.is_dry()) {
-            pass.add_customers(&*customers, &customers_of(&items, &outcomes)).await?;
+            pass.add_customers(&*customers, &customers_of(&tickets, &outcomes)).await?;
         }
+        self.import_restrictions(items, &mut pass).await?;
         Ok(pass.tally)
+    }
+
+    /// Stores opt-outs, blocks and erasures.
+    async fn import_restrictions(
+        &self,
+        mut items: Vec<Item>,
+        pass: &mut Pass<'_>,
+    ) -> Result<(), Refusal> {
+        let links = &self.context.links;
+        let opt_outs = links.portable_opt_outs.get()?;
+
+        // A sender only says where opt-outs apply, so it is not counted as one.
+        for sender in Vec::from_iter(items.extract_if(.., |item| matches!(item, Item::Sender(_)))) {
+            let (kind, id) = describe(&sender);
+            for outcome in opt_outs.import(&[sender], pass.run).await? {
+                if !is_here(&outcome) {
+                    pass.tally.add_verdict(kind, &id, &outcome);
+                }
+            }
+        }
+
+        for (owner, kind) in [
+            (opt_outs, ItemKind::OptOut),
+            (links.portable_blocks.get()?, ItemKind::Block),
+            (links.portable_erasures.get()?, ItemKind::Erasure),
+        ] {
+            pass.import(&*owner, &take_kind(&mut items, kind)).await?;
+        }
+        Ok(())
     }
 }

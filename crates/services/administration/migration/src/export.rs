@@ -23,12 +23,16 @@ const PURPOSE: TokenPurpose = TokenPurpose::ExportPosition;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(RESPONSE_BYTES_MAX < requests::limits::SEND_BYTES_MAX);
 
-/// The sections of the file. Staff come before the items that name them.
+/// The sections of the file. Staff come before the items that name them, and erasures after all that
+/// they could keep out.
 const STAFF: u32 = 0;
 const CUSTOMERS: u32 = 1;
 const REPLIES: u32 = 2;
 const ARTICLES: u32 = 3;
 const THREADS: u32 = 4;
+const OPT_OUTS: u32 = 5;
+const BLOCKS: u32 = 6;
+const ERASURES: u32 = 7;
 
 // It has the names of accounts, and a token that only the same admin can use.
 impl service_kit::Rememberable for v1::StartExportResponse {}
@@ -105,7 +109,7 @@ async fn read(
         position.section += u32::from(next_cursor.is_empty());
         position.cursor = next_cursor;
     }
-    let next_page_token = if position.section <= THREADS {
+    let next_page_token = if position.section <= ERASURES {
         context.sign_token(PURPOSE, &position.encode_to_vec(), position.expires_wall_ms)
     } else {
         String::new()
@@ -152,7 +156,10 @@ impl Service {
             CUSTOMERS => links.portable_customers.get()?,
             REPLIES => links.portable_replies.get()?,
             ARTICLES => links.portable_articles.get()?,
-            _ => links.portable_threads.get()?,
+            THREADS => links.portable_threads.get()?,
+            OPT_OUTS => links.portable_opt_outs.get()?,
+            BLOCKS => links.portable_blocks.get()?,
+            _ => links.portable_erasures.get()?,
         };
         let exported = owner.export(&position.cursor, excluded).await?;
         let mut items = exported.items;
@@ -163,7 +170,7 @@ impl Service {
             }
         }
         let mut lines = self.context.env.compute.run(move || format::write(&items)).await?;
-        if position.section == THREADS && exported.next_cursor.is_empty() {
+        if position.section == ERASURES && exported.next_cursor.is_empty() {
             lines.extend_from_slice(LAST_LINE.as_bytes());
         }
         Ok((lines.into(), exported.next_cursor))

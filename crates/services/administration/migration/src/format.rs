@@ -105,10 +105,19 @@ fn add_line(line: &[u8], offset: u64, batch: &mut Batch) {
         }
         Err(_) if line.trim_ascii().is_empty() || is_last_line(line) => {}
         Err(error) => {
-            // The error's own text can quote the line.
-            let detail = format!("the line is not a valid item, at column {}", error.column());
-            batch.skip(ItemKind::Unspecified, &position, SkipReason::Invalid, &detail);
+            batch.skip(ItemKind::Unspecified, &position, SkipReason::Invalid, &problem(&error));
         }
+    }
+}
+
+/// Says why a line is no item. The error's own text can quote a value, which may be personal data.
+fn problem(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    match text.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`')) {
+        Some((key, _)) => {
+            format!("the key {key} is unknown; remove it, or use internal to hide a text")
+        }
+        None => format!("the line is not a valid item, at column {}", error.column()),
     }
 }
 
@@ -158,6 +167,21 @@ mod tests {
         assert_eq!(parsed.batch.items.len(), 1);
         assert_eq!(parsed.batch.skipped.len(), 1);
         assert!(!parsed.batch.skipped[0].detail.contains("ann@"));
+    }
+
+    #[test]
+    fn key_that_may_be_meant_to_hide_a_text_is_refused_by_name() {
+        for (line, key) in [
+            (r#"{"thread":{"id":"1","messages":[{"text":"A note","private":true}]}}"#, "private"),
+            (r#"{"thread":{"id":"1","messages":[{"text":"A note","public":false}]}}"#, "public"),
+            (r#"{"thread":{"id":"1","Internal":true}}"#, "Internal"),
+            (r#"{"article":{"title":"Refunds","visibility":"staff"}}"#, "visibility"),
+            (r#"{"canned_reply":{"text":"Mine","personal":true}}"#, "personal"),
+        ] {
+            let batch = parse_text(&format!("{FIRST_LINE}{line}\n"), false).unwrap().batch;
+            assert_eq!(batch.items, [], "{line}");
+            assert!(batch.skipped[0].detail.contains(&format!("the key {key} is")), "{line}");
+        }
     }
 
     #[test]

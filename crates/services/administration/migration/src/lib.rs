@@ -1,4 +1,5 @@
-//! Moves a help desk's history in and out: customers, staff, threads, canned replies and articles.
+//! Moves a help desk's history in and out: customers, staff, threads, canned replies and articles,
+//! and who must not be written to, heard or imported again.
 //!
 //! An import is a `job` record. A reader in `sources` or `format` turns its source into
 //! [items](service_kit::portable). `messengers`, `prepare`, `screen` and `renames` clean them up, and
@@ -10,6 +11,7 @@
 
 mod accounts;
 mod apply;
+mod departments;
 mod export;
 mod format;
 mod handlers;
@@ -55,7 +57,10 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
             channels,
             people,
             portable_articles,
+            portable_blocks,
             portable_customers,
+            portable_erasures,
+            portable_opt_outs,
             portable_replies,
             portable_threads
         ]

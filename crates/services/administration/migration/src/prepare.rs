@@ -36,6 +36,10 @@ pub(crate) fn describe(item: &Item) -> (ItemKind, String) {
         Item::Article(article) => {
             (ItemKind::Article, format!("{}.{}", article.slug, article.language))
         }
+        Item::Sender(sender) => (ItemKind::OptOut, sender.account.clone()),
+        Item::OptOut(opt_out) => (ItemKind::OptOut, opt_out.hash.clone()),
+        Item::Block(block) => (ItemKind::Block, block.kind.clone()),
+        Item::Erasure(erasure) => (ItemKind::Erasure, erasure.hash.clone()),
     }
 }
 
@@ -72,7 +76,18 @@ impl Target<'_> {
                 let is_named = !staff.name.trim().is_empty() || !staff.email.is_empty();
                 require(is_named, "name", "or email is required")
             }
-            Item::CannedReply(_) | Item::Article(_) => Ok(()),
+            Item::Block(block) => {
+                // A blocked customer follows their tickets to the import's account.
+                if !block.account.is_empty() && !(self.has_account)(&block.account) {
+                    self.account.clone_into(&mut block.account);
+                }
+                Ok(())
+            }
+            Item::CannedReply(_)
+            | Item::Article(_)
+            | Item::Sender(_)
+            | Item::OptOut(_)
+            | Item::Erasure(_) => Ok(()),
         }
     }
 

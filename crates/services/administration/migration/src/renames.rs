@@ -35,7 +35,7 @@ impl<'a> Slot<'a> {
             Item::Article(article) => {
                 Some(Self { kind: ItemKind::Article, id: &article.id, name: &mut article.slug })
             }
-            Item::Customer(_) | Item::Thread(_) => None,
+            _ => None,
         }
     }
 

@@ -81,6 +81,7 @@ mod outbox;
 #[cfg(test)]
 mod outbox_test;
 mod pacing;
+mod portable;
 mod problems;
 mod proof;
 mod provider_send;
@@ -148,6 +149,7 @@ pub fn register(
     context.peers.serve(relay::METHOD, &peer);
     let link: Arc<dyn Channels> = service.clone();
     context.links.channels.set(&link);
+    context.links.portable_opt_outs.set(&(service.clone() as _));
     let data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&data));
 

@@ -1,8 +1,12 @@
 //! Tests of accounts that have moved to another cell.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use channel_adapter::{Consent, Event, InboundMessage, Suspended};
-use proto_api::v1::ErrorReason;
+use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal};
+use service_kit::portable::{File, ImportRun, Item, Verdict};
 use service_kit::{CONTROL_GROUP, CodeMessage, Credential, Transaction};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
@@ -75,6 +79,53 @@ async fn opt_out_on_a_disconnected_account_follows_its_number() {
 #[tokio::test(start_paused = true)]
 async fn opt_out_follows_a_number_that_its_account_has_replaced() {
     check_opt_out_is_inherited(MAIL, Some("another number")).await;
+}
+
+struct Export;
+
+#[async_trait::async_trait]
+impl ImportRun for Export {
+    fn is_dry(&self) -> bool {
+        false
+    }
+
+    fn is_export(&self) -> bool {
+        true
+    }
+
+    async fn content(&self, file: &File) -> Result<Bytes, Refusal> {
+        Ok(file.data.clone())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn opt_outs_move_with_their_number() {
+    // The old cluster had the number of `CHAT` on an account with another name.
+    let old = Fixture::start().await;
+    let store = &old.context.store;
+    let origin = store.existing::<Origin>(CONTROL_GROUP, CHAT).await.unwrap().value;
+    let mut writes = Transaction::default();
+    writes.put(&Origin { account: "former".to_owned(), ..origin });
+    store.commit(CONTROL_GROUP, writes).await.unwrap();
+    let mut writes = Transaction::default();
+    writes.put(&OptOut { id: identity_id(&identity("former", "ann")), ..OptOut::default() });
+    store.commit(1, writes).await.unwrap();
+    let portable = old.context.links.portable_opt_outs.get().unwrap();
+    let exported = portable.export("", &BTreeSet::new()).await.unwrap();
+    let (senders, opt_outs): (Vec<_>, _) =
+        exported.items.into_iter().partition(|item| matches!(item, Item::Sender(_)));
+
+    let node = Fixture::start().await;
+    let portable = node.context.links.portable_opt_outs.get().unwrap();
+    portable.import(&senders, &Export).await.unwrap();
+    for expected in [Verdict::Added, Verdict::Existing] {
+        let outcomes = portable.import(&opt_outs, &Export).await.unwrap();
+        assert_eq!(Vec::from_iter(outcomes.into_iter().map(|one| one.verdict)), [expected]);
+    }
+    node.write(CHAT, "ann", "hello").await;
+    node.write(CHAT, "bob", "hello").await;
+    assert!(node.delivery("T1-1").await.opted_out);
+    assert!(!node.delivery("T1-2").await.opted_out);
 }
 
 /// Checks an opt-out on the account `former`, which had the origin of [`CHAT`] before `later_origin`.

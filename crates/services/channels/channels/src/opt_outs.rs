@@ -13,7 +13,7 @@ use crate::service::{Service, value_or_default};
 use crate::stored::{Account, OptOut, Origin};
 
 /// The numbers or apps that are remembered for one account.
-const FINGERPRINTS_MAX: usize = 32;
+pub(crate) const FINGERPRINTS_MAX: usize = 32;
 
 service_kit::entity!(|origin| Origin { kind: "channel_origin", id: origin.account.clone() });
 

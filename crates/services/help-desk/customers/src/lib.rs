@@ -32,6 +32,7 @@ mod import;
 mod merge;
 mod model;
 mod portable;
+mod portable_erasures;
 mod privacy;
 mod profiles;
 mod proof;
@@ -65,6 +66,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let link: Arc<dyn Crm> = service.clone();
     context.links.crm.set(&link);
     context.links.portable_customers.set(&(service.clone() as _));
+    let erasures = Arc::new(portable_erasures::Erasures(context.clone()));
+    context.links.portable_erasures.set_owned(context, erasures);
     registry.workers.push(Arc::new(contacts::ContactWorker));
     let timers = &mut registry.timers;
     timers.push(Arc::new(contacts::ContactTimer(service.clone())));

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::Refusal;
-use requests::errors::{field_invalid, internal, quorum_lost};
+use requests::errors::{field_invalid, internal};
 use service_kit::erasures::Tombstone;
 use service_kit::portable::{
     Customer, Exported, Identity, ImportRun, Item, Outcome, Portable, Verdict, commit_together,
-    permanent_problem, source_key,
+    page_of, permanent_problem, source_key,
 };
-use service_kit::{Address, DataClass, Entity as _, Order, Scan, Stored, Transaction};
+use service_kit::{Address, DataClass, Entity as _, Scan, Stored, Transaction};
 
 use crate::Service;
 use crate::directory::{Lookup, busy, pointer_to, within_lease};
@@ -26,7 +26,6 @@ use crate::v1::CustomerDetails;
 const CONCURRENT_CUSTOMERS: usize = 64;
 /// How many of a person's IDs in other help desks a profile remembers.
 const SOURCE_KEYS_MAX: usize = 4;
-const PAGE_PROFILES: u32 = 500;
 
 /// A customer's outcome, and the transaction that completes it.
 type Prepared = (Outcome, Option<(u32, Transaction)>);
@@ -304,13 +303,9 @@ impl Portable for Service {
 
     async fn export(&self, cursor: &str, excluded: &BTreeSet<String>) -> Result<Exported, Refusal> {
         let store = &self.context.store;
-        let scan = Scan { limit: PAGE_PROFILES, ..Scan::prefix(Profile::KIND, Order::Id, "") };
-        let (page, missing) = store.scan_in_turn::<Profile>(store.cells(), scan, cursor).await?;
-        if !missing.is_empty() {
-            return Err(quorum_lost());
-        }
+        let (profiles, next_cursor) = page_of::<Profile>(store, store.cells(), cursor).await?;
         let mut items = Vec::new();
-        for Stored { value: profile, .. } in page.items {
+        for profile in profiles {
             let is_excluded =
                 profile.members.iter().any(|member| excluded.contains(&member.account));
             if is_excluded || profile.members.is_empty() {
@@ -324,6 +319,6 @@ impl Portable for Service {
             }
             items.push(Item::Customer(Box::new(customer_of(profile))));
         }
-        Ok(Exported { items, next_cursor: page.next_cursor })
+        Ok(Exported { items, next_cursor })
     }
 }

@@ -92,7 +92,7 @@ impl Service {
     }
 
     /// Returns an entry with its value, unless that is in a cell that does not answer.
-    async fn with_value(&self, record: BlockRecord) -> Block {
+    pub(crate) async fn with_value(&self, record: BlockRecord) -> Block {
         let mut block = record.block();
         if record.value_cell != 0 {
             let read = self.context.store.get::<ResidentText>(record.value_cell, &block.id);
@@ -141,7 +141,10 @@ impl Service {
 
     /// Stores an entry's value in a cell if it belongs there, and returns what the control group may
     /// have.
-    async fn store_value(&self, mut record: BlockRecord) -> Result<BlockRecord, Refusal> {
+    pub(crate) async fn store_value(
+        &self,
+        mut record: BlockRecord,
+    ) -> Result<BlockRecord, Refusal> {
         let block = record.block.get_or_insert_default();
         if let Some(cell) = self.home_of_value(block).await? {
             let values = vec![std::mem::take(&mut block.value)];
@@ -178,7 +181,10 @@ fn manager(call: &ForwardCall) -> Result<&Principal, Refusal> {
 }
 
 /// Returns the ID and the normal form of what a request names.
-fn parse(service: &Service, request: &v1::AddBlockRequest) -> Result<(String, String), Refusal> {
+pub(crate) fn parse(
+    service: &Service,
+    request: &v1::AddBlockRequest,
+) -> Result<(String, String), Refusal> {
     let kind = request.kind();
     let has_account = !request.account.is_empty();
     let problem = "is required for a customer, and must otherwise be empty";

@@ -117,6 +117,7 @@ mod owner_test;
 mod phone;
 #[cfg(test)]
 mod phone_test;
+mod portable_blocks;
 mod private_queue;
 #[cfg(test)]
 mod recipients_test;
@@ -228,6 +229,8 @@ pub fn register(
     links.dialogues.set(&(service.clone() as _));
     links.file_keepers.set(&(service.clone() as _));
     links.portable_threads.set(&(service.clone() as _));
+    let blocks = Arc::new(portable_blocks::Blocks(service.clone()));
+    links.portable_blocks.set_owned(&service.context, blocks);
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let source: Arc<dyn SearchSource> = service.clone();

@@ -1,0 +1,42 @@
+//! Keeps the tickets of departments private, in an export of data format 6.
+//!
+//! That format had departments besides queues, and its export does not say which were private. Each
+//! therefore becomes a private queue, until an admin gives it members or opens it.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::Refusal;
+use service_kit::portable::Item;
+
+use crate::Service;
+use crate::accounts::NewQueue;
+
+impl Service {
+    /// Moves each thread that has a department to that department's queue, and adds missing queues.
+    pub(crate) async fn place_departments(
+        &self,
+        items: &mut [Item],
+        is_dry: bool,
+    ) -> Result<(), Refusal> {
+        let mut missing = BTreeSet::new();
+        for item in items {
+            let Item::Thread(thread) = item else { continue };
+            if thread.department.is_empty() {
+                continue;
+            }
+            let queue = format!("department-{}", thread.department);
+            if !self.has_queue(&queue) {
+                missing.insert(queue.clone());
+            }
+            let former = std::mem::replace(&mut thread.queue, queue);
+            thread.fields.entry("former_queue".to_owned()).or_insert(former);
+        }
+
+        let queues =
+            Vec::from_iter(missing.into_iter().map(|id| NewQueue { id, is_private: true }));
+        if !queues.is_empty() {
+            self.add_to_routing(&[], &queues, is_dry).await?;
+        }
+        Ok(())
+    }
+}
