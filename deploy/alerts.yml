@@ -474,6 +474,16 @@ groups:
           summary: "The newest complete backup is {{ $value | humanizeDuration }} old"
           runbook: "runbook.md#backup-stale"
 
+      # This also covers a destination without a schedule, for which `BackupStale` never fires.
+      - alert: BackupMissing
+        expr: max(antiphon_backup_missing) == 1
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The cluster has a backup destination, but no recent complete backup"
+          runbook: "runbook.md#backup-missing"
+
       - alert: BackupFailed
         expr: max(antiphon_backup_failed) == 1
         labels:

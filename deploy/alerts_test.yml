@@ -797,6 +797,19 @@ tests:
         eval_time: 60m
         exp_samples: []
 
+  - name: a destination without a schedule gets no backup
+    interval: 1m
+    input_series:
+      - series: 'antiphon_backup_missing{instance="fra"}'
+        values: "1x70"
+    alert_rule_test:
+      - { alertname: BackupMissing, eval_time: 55m, exp_alerts: [] }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname="BackupMissing", alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{alertname="BackupMissing"}', value: 1 }
+
   - name: a cluster without a backup schedule is never stale
     interval: 1m
     input_series:

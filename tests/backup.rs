@@ -239,7 +239,10 @@ async fn unusable_destination_fails_the_backup_and_not_the_service() -> anyhow::
     let is_failed = listed.contains("failed") && !listed.contains("complete");
     ensure!(is_failed, "{listed}");
     open(&machine, &node, "erika").await?;
-    node.run("status", "").await?.ensure_stderr("the latest backup")?;
+    let status = node.run("status", "").await?;
+    let is_named = status.stdout.contains("the newest backup failed");
+    ensure!(status.code == Some(3) && is_named, "{status:?}");
+    node.succeed("status --wait healthy --timeout 20s").await?;
     for (line, problem) in [
         ("backup configure --every 1s", "from 1m to 31d"),
         ("backup configure --to $PWD/data/backups", "data directory"),

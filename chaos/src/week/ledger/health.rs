@@ -40,7 +40,9 @@ impl Ledger {
             record.claims.push(Claim { node, subject, is_healthy, asked_us, answered_us });
         };
         if let Some(status) = &status {
-            enter(Subject::Cluster, status["health"] == "HEALTH_OK");
+            // A provider's outage must not hide a false claim about the nodes.
+            let is_sound = items(&status["problems"]).eq(items(&status["serviceProblems"]));
+            enter(Subject::Cluster, is_sound && status["health"] != "HEALTH_DOWN");
         }
         for channel in items(&channels.unwrap_or_default()["channels"]) {
             if let (Some(account), Some(health)) =

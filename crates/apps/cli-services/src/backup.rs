@@ -168,13 +168,13 @@ pub(crate) struct DestinationArgs {
 struct ConfigureArgs {
     #[command(flatten)]
     destination: DestinationArgs,
-    /// The time between scheduled backups, such as `15m`, `1h` or `7d`, or `off`.
+    /// The time between scheduled backups, such as `15m`, `1h` or `7d`, or `off`. At first `1h`.
     #[arg(long, value_name = "DURATION", value_parser = parse_interval_ms)]
     every: Option<u64>,
-    /// Keep this many of the latest complete backups.
+    /// Keep this many of the latest complete backups. At first 24.
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
-    /// Also keep the last backup of this many days.
+    /// Also keep the last backup of this many days. At first 7.
     #[arg(long, value_name = "DAYS")]
     keep_daily: Option<u32>,
     /// Whether to encrypt all data with the recovery key, which is the default. A restore needs the
@@ -224,15 +224,17 @@ fn remind_of_recovery_key(key_id: &str) {
     eprintln!("if you have none: antiphon backup rotate-key, and then make a new backup");
 }
 
-/// Warns if the latest finished backup has failed, is damaged or lacks data. `backups` is ordered
-/// from newest to oldest.
-pub fn warn_if_failing(backups: &[api::Backup]) {
-    let latest = backups.iter().find(|backup| backup.state() != BackupState::Running);
-    if let Some(latest) = latest.filter(|backup| !backup.error.is_empty()) {
-        let id = &latest.backup_id;
-        let error = &latest.error;
-        eprintln!("warning: the latest backup, {id}, has a problem: {error}");
-    }
+/// Returns the note for `antiphon status` if no backups are scheduled.
+pub fn note(current: &api::GetBackupSettingsResponse) -> Option<String> {
+    let settings = current.settings.as_ref()?;
+    let note = if settings.destination.is_none() {
+        "nothing is backed up; to start hourly backups: antiphon backup configure --to DIR"
+    } else if settings.interval_ms == 0 {
+        "no backups are scheduled; to change that: antiphon backup configure --every 1h"
+    } else {
+        return None;
+    };
+    Some(note.to_owned())
 }
 
 /// Tells the operator that a restored cluster has not been resumed yet, if that is so.

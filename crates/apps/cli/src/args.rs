@@ -123,7 +123,8 @@ pub enum Command {
     Context(ContextArgs),
     /// Show the health of the cluster, its sites and its queues.
     ///
-    /// Exits with code 3 if the cluster is degraded, recovering or down.
+    /// Exits with code 3 if the cluster is degraded, recovering or down. That includes a problem of a
+    /// channel, a backup or a webhook, which `--wait healthy` ignores.
     Status(StatusArgs),
     /// Verify the integrity of logs, snapshots and replicated state.
     ///

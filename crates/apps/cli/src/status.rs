@@ -52,18 +52,14 @@ pub async fn run(
         return result.map(|()| Exit::Ok);
     }
     if !args.watch {
-        let status = fetch().await?;
+        let mut status = fetch().await?;
         let settings = conn.client.call(backup::v1::GetBackupSettingsRequest {});
-        let backups = conn.client.call(backup::v1::ListBackupsRequest {});
-        let (listed, settings, backups) = futures::join!(
-            providers::fetch(conn),
-            with_timeout(providers::TIMEOUT, settings),
-            with_timeout(providers::TIMEOUT, backups)
-        );
+        let (listed, settings) =
+            futures::join!(providers::fetch(conn), with_timeout(providers::TIMEOUT, settings));
+        status.notes.extend(settings.iter().filter_map(cli_services::backup::note));
         print(args, &status, &listed, terminal)?;
         print_new_sites(conn, terminal).await;
         cli_services::backup::warn_if_paused(&settings.unwrap_or_default());
-        cli_services::backup::warn_if_failing(&backups.unwrap_or_default().backups);
         return Ok(exit_for_health(&status));
     }
     loop {
@@ -87,7 +83,7 @@ async fn print_new_sites(conn: &CliConnection, terminal: Terminal) {
 /// Marks an otherwise healthy cluster as degraded while a site is returning or voters are changing.
 /// The cluster serves normally in the meantime, but it is too early to stop another node.
 fn with_transitions(mut status: api::GetStatusResponse) -> api::GetStatusResponse {
-    if status.health() != Health::Ok {
+    if !status.is_sound() {
         return status;
     }
     let sites = status.stats.iter().flat_map(|stats| &stats.sites);
@@ -106,7 +102,7 @@ fn with_transitions(mut status: api::GetStatusResponse) -> api::GetStatusRespons
     let transitions: Vec<String> = returning.chain(leaving).chain(joint).collect();
     if !transitions.is_empty() {
         status.set_health(Health::Degraded);
-        status.problems.extend(transitions);
+        status.problems.splice(..0, transitions);
         let next = "antiphon status --wait healthy    wait until the cluster has settled";
         status.next_steps.insert(0, next.to_owned());
     }

@@ -8,8 +8,9 @@ use bootstrap::restore::{GroupState, RestorePlan, check_empty};
 use config::Config;
 use futures::TryStreamExt as _;
 use platform::Env;
+use service_kit::endings::RestoredEndings;
 use service_kit::erasures::RestoredErasures;
-use service_kit::{CONTROL_GROUP, OutboundPause};
+use service_kit::{AddressBook, CONTROL_GROUP, OutboundPause, Snapshot, Stored};
 use storage::NodeIdentity;
 
 /// The result of a restore: a new single-node cluster.
@@ -21,8 +22,8 @@ pub struct Restored {
 }
 
 /// Restores `cells` and the control group of a backup into the configured data directory. The new
-/// cluster's channels and webhooks are paused. When it starts, it erases the customers again who were
-/// erased after the backup.
+/// cluster's channels and webhooks are paused. When it starts, it repeats the erasures and the other
+/// endings that followed the backup.
 ///
 /// # Errors
 /// Nothing is written unless the directory is empty and the whole backup has been verified. If
@@ -45,8 +46,11 @@ pub async fn restore(
     }
     let backup::v1::Backup { backup_id, started_wall_ms, finished_wall_ms, .. } = backup.summary();
     let keyring = backup.cluster_key()?;
-    let mut txns = RestoredErasures::to_txns(&backup_id, &backup.later_erasures().await?);
-    txns.push(OutboundPause { backup_id }.to_txn());
+    let ended = backup.ended_later().await?;
+    let mut txns = RestoredErasures::to_txns(&backup_id, &ended.tombstones);
+    txns.extend(RestoredEndings::to_txns(ended.endings));
+    let original_addresses = original_addresses(config, &plan)?;
+    txns.push(OutboundPause { backup_id, original_addresses }.to_txn());
     let backup_ms = started_wall_ms..finished_wall_ms;
     let mut restore = plan.begin(config, env, &keyring, backup_ms, txns).await?;
     for cell in cells {
@@ -56,4 +60,12 @@ pub async fn restore(
     }
     let identity = restore.finish(server::archive_options(config)).await?;
     Ok(Restored { identity, abandoned_cells })
+}
+
+/// Returns every origin that leads to the cluster that made the backup.
+fn original_addresses(config: &Config, plan: &RestorePlan) -> Result<Vec<String>, BackupError> {
+    let book = Snapshot(plan.records()).get::<AddressBook>(AddressBook::ID)?;
+    let mut origins = Stored::or_defaults(book).value.origins();
+    origins.extend(plan.api_addresses().map(|address| config.origin_at(address)));
+    Ok(Vec::from_iter(origins))
 }

@@ -56,6 +56,17 @@ pub trait ProblemSource: Send + Sync + 'static {
     fn quotas(&self) -> Vec<Quota> {
         Vec::new()
     }
+
+    /// Returns true if its problems and quotas are [service problems](Problems::set_for_service).
+    fn is_service(&self) -> bool {
+        false
+    }
+}
+
+/// The problem of one topic.
+struct Problem {
+    message: String,
+    is_service: bool,
 }
 
 /// The current problems of one node, at most one for each topic. While there is any, the cluster
@@ -64,7 +75,7 @@ pub trait ProblemSource: Send + Sync + 'static {
 /// A problem is logged when it begins and when it ends.
 #[derive(Clone, Default)]
 pub struct Problems {
-    topics: Arc<Mutex<BTreeMap<String, String>>>,
+    topics: Arc<Mutex<BTreeMap<String, Problem>>>,
     sources: Arc<Mutex<Vec<Weak<dyn ProblemSource>>>>,
 }
 
@@ -74,11 +85,21 @@ impl Problems {
     ///
     /// A task that runs only on a leader must clear its topics when it stops leading.
     pub fn set(&self, topic: &str, problem: Option<String>) {
+        self.replace(topic, problem.map(|message| Problem { message, is_service: false }));
+    }
+
+    /// Like [`Self::set`], for a problem of channels, backups or webhooks. It needs attention too, but
+    /// is no reason to put off the restart of a node.
+    pub fn set_for_service(&self, topic: &str, problem: Option<String>) {
+        self.replace(topic, problem.map(|message| Problem { message, is_service: true }));
+    }
+
+    fn replace(&self, topic: &str, problem: Option<Problem>) {
         let mut problems = self.topics.lock();
         match problem {
             Some(problem) => {
                 if !problems.contains_key(topic) {
-                    tracing::warn!(topic, problem, "a problem needs attention");
+                    tracing::warn!(topic, problem = problem.message, "a problem needs attention");
                 }
                 problems.insert(topic.to_owned(), problem);
             }
@@ -111,11 +132,32 @@ impl Problems {
         sources.iter().flat_map(|source| source.quotas()).collect()
     }
 
-    /// Returns the messages: those of the topics in order, then those of the sources.
+    /// Returns all messages, with those of the services last.
     pub fn list(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self.topics.lock().values().cloned().collect();
-        problems.extend(self.sources().iter().flat_map(|source| source.problems()));
-        problems.extend(self.quotas().iter().filter_map(Quota::problem));
+        [self.of_node(), self.of_services()].concat()
+    }
+
+    /// Returns the messages that are not service problems.
+    pub fn of_node(&self) -> Vec<String> {
+        self.select(false)
+    }
+
+    /// Returns the messages of the [service problems](Self::set_for_service).
+    pub fn of_services(&self) -> Vec<String> {
+        self.select(true)
+    }
+
+    /// Returns the messages of the topics in order, and then those of the sources.
+    fn select(&self, is_service: bool) -> Vec<String> {
+        let message =
+            |problem: &Problem| (problem.is_service == is_service).then(|| problem.message.clone());
+        let mut problems = Vec::from_iter(self.topics.lock().values().filter_map(message));
+
+        let mut sources = self.sources();
+        sources.retain(|source| source.is_service() == is_service);
+        problems.extend(sources.iter().flat_map(|source| source.problems()));
+        let quotas = sources.iter().flat_map(|source| source.quotas());
+        problems.extend(quotas.filter_map(|quota| quota.problem()));
         problems
     }
 }

@@ -108,6 +108,16 @@ impl RestorePlan {
         self.cells.iter().map(|cell| cell.0).collect()
     }
 
+    /// Returns the records of the backup's control group.
+    pub fn records(&self) -> records::Records {
+        self.control.records().clone()
+    }
+
+    /// Returns the API addresses that the backup's nodes advertise.
+    pub fn api_addresses(&self) -> impl Iterator<Item = &str> {
+        self.control.state().member_nodes().map(|(_, node)| node.addresses.api.as_str())
+    }
+
     /// Returns the names of the cluster's other cells, which the restore abandons.
     pub fn abandoned_cells(&self) -> Vec<String> {
         let cells = self.control.state().cells.iter();

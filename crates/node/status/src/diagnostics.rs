@@ -64,6 +64,10 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     if status.routing_config_version == 0 {
         problems.push("no routing configuration has been applied".to_owned());
     }
+    // Several nodes can report the same problem of a service, which is about none of them.
+    let of_services = status.nodes.iter().flat_map(|node| &node.service_problems).cloned();
+    status.service_problems = Vec::from_iter(BTreeSet::from_iter(of_services));
+    problems.extend(status.service_problems.iter().cloned());
     let down = !formed
         || survived.iter().any(|group| !group.has_quorum)
         || status.groups.iter().any(|group| majority_halt(group).is_some())
@@ -166,8 +170,8 @@ fn node_problems(node: &NodeView) -> Vec<String> {
     if !node.reachable {
         return vec![format!("node {} at site {} is unreachable", node.node, node.site)];
     }
-    let mut problems: Vec<String> =
-        node.problems.iter().map(|problem| format!("node {}: {problem}", node.node)).collect();
+    let own = node.problems.iter().filter(|problem| !node.service_problems.contains(problem));
+    let mut problems = Vec::from_iter(own.map(|problem| format!("node {}: {problem}", node.node)));
     problems.extend(node.drained.as_ref().map(|drained| {
         let (operator, reason) = (&drained.requested_by, &drained.reason);
         format!("node {} was drained by {operator}: {reason}", node.node)

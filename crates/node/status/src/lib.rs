@@ -121,6 +121,7 @@ impl NodeStatusSource for NodeStatus {
         let known = control.nodes.get(&NodeId(self.node));
         let base =
             known.map(|node| control_plane::node_view(NodeId(self.node), node)).unwrap_or_default();
+        let service_problems = self.problems.of_services();
         let node = NodeView {
             node_id: self.node,
             reachable: true,
@@ -128,7 +129,8 @@ impl NodeStatusSource for NodeStatus {
             uptime_ms: forward::millis(self.started.elapsed()),
             streams: u32::try_from((self.open_streams)()).unwrap_or(u32::MAX),
             resident_mib: resident_mib(&*self.env.usage),
-            problems: self.problems(),
+            problems: [self.problems(), service_problems.clone()].concat(),
+            service_problems,
             archive: self.cells.archive_view(),
             journal: self.wal.journal().map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),
@@ -231,7 +233,7 @@ impl NodeStatus {
 
     fn problems(&self) -> Vec<String> {
         let mut problems = self.observations.warnings();
-        problems.extend(self.problems.list());
+        problems.extend(self.problems.of_node());
         problems.extend(self.forwarder.undialable_peers().into_iter().map(|peer| {
             let peer = self.control.latest().node_name(NodeId(peer));
             format!(

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use node_admin::drill::DrillRegistry;
 use ports::ClusterAdmin as _;
 use proto_api::v1::{
-    ErrorReason, GetStatusResponse, Health, Refusal, StartDrillRequest, StartDrillResponse,
+    ErrorReason, GetStatusResponse, Refusal, StartDrillRequest, StartDrillResponse,
 };
 use proto_internal::raft::v1::{ForwardCall, IsolateNodeRequest};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
@@ -34,9 +34,7 @@ impl StatusAggregator {
         }
         let status = self.status().await;
         let nodes = site_nodes(&status, &request.site)?;
-        if let Some(problem) = status.problems.first()
-            && status.health() != Health::Ok
-        {
+        if let Some(problem) = status.cluster_problems().next() {
             let message = format!(
                 "cannot start a drill while the cluster is unhealthy, because it could cause an outage: {problem}"
             );

@@ -107,6 +107,23 @@ fn healthy_cluster_has_no_problems_or_suggestions() {
 }
 
 #[test]
+fn problem_of_a_service_degrades_the_cluster_and_leaves_it_sound() {
+    let outage = vec!["channel mail is down".to_owned()];
+    let mut status = three_node_status([true; 3]);
+    for node in &mut status.nodes {
+        (node.problems, node.service_problems) = (outage.clone(), outage.clone());
+    }
+    let mut with_full_disk = status.clone();
+    diagnose(&mut status);
+    assert_eq!((status.health(), &status.problems), (Health::Degraded, &outage));
+    assert!(status.is_sound());
+
+    with_full_disk.nodes[0].problems.push("the disk is full".to_owned());
+    diagnose(&mut with_full_disk);
+    assert!(!with_full_disk.is_sound());
+}
+
+#[test]
 fn cluster_without_nodes_is_reported_as_forming() {
     let mut status = GetStatusResponse::default();
     diagnose(&mut status);

@@ -14,6 +14,7 @@ pub mod field_limit;
 mod principal;
 pub mod rpc;
 pub mod session;
+mod status;
 
 // The generated messages for hooks refer to those of the API as `api::v1`.
 use crate as api;

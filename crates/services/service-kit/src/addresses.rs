@@ -5,13 +5,16 @@
 //!
 //! Invariant: whatever outlives a page, such as a link in a mail, names the public address. A node's
 //! own address is an [`AdvertisedOrigin`], which other crates cannot read.
+//!
+//! Invariant: until a restored cluster is resumed, it accepts the addresses of its original, but hands
+//! out none of them, even if its own configuration names one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 
-use crate::{ClusterNode, ServiceContext, Settings, not_allowed};
+use crate::{ClusterNode, OutboundPause, ServiceContext, Settings, not_allowed};
 
 /// Maximum number of former addresses. Each has a certificate, and is tried against signatures.
 const FORMER_MAX: usize = 16;
@@ -111,6 +114,14 @@ impl AddressBook {
         self.set_site(site, &origin)
     }
 
+    /// Returns every origin that the book names.
+    pub fn origins(&self) -> BTreeSet<String> {
+        let configured = self.configured_public.values().chain(self.configured_site.values());
+        let current = self.sites.values().chain([&self.public]);
+        let all = current.chain(&self.former).chain(configured);
+        all.filter(|origin| !origin.is_empty()).cloned().collect()
+    }
+
     fn keep_as_former(&mut self, previous: String) -> Result<(), Refusal> {
         self.former.insert(0, previous);
         let current = BTreeSet::from_iter(self.sites.values().chain([&self.public]));
@@ -154,9 +165,18 @@ pub struct Addresses {
     book: AddressBook,
     nodes: Vec<ClusterNode>,
     public: String,
+    /// See [`OutboundPause::original_addresses`].
+    withheld: Vec<String>,
 }
 
 impl Addresses {
+    /// Returns the first origin that is set and may be handed out, or else an empty string.
+    fn first_usable<'a>(&self, origins: impl IntoIterator<Item = &'a str>) -> &'a str {
+        let is_withheld = |origin: &str| self.withheld.iter().any(|withheld| withheld == origin);
+        let mut origins = origins.into_iter();
+        origins.find(|origin| !origin.is_empty() && !is_withheld(origin)).unwrap_or_default()
+    }
+
     /// Returns the public address, for everything that leaves the cluster. Until one is set, it is the
     /// address of this node's site. It is empty only while the node is joining.
     pub fn public(&self) -> &str {
@@ -174,7 +194,11 @@ impl Addresses {
         let sites = self.nodes.iter().map(|node| SiteAddress {
             site: node.site.clone(),
             url: self.of_site_with(node).to_owned(),
-            is_own: self.book.sites.contains_key(&node.site),
+            is_own: self
+                .book
+                .sites
+                .get(&node.site)
+                .is_some_and(|own| own == self.of_site_with(node)),
             has_nodes: true,
         });
         let sites = BTreeSet::from_iter(sites.filter(|site| config::is_origin(&site.url)));
@@ -197,14 +221,11 @@ impl Addresses {
     /// Returns the address of the site that has `node`, for a request that is made at once.
     pub fn of_site_with<'a>(&'a self, node: &'a ClusterNode) -> &'a str {
         let advertised = &node.advertised.0;
-        match self.book.sites.get(&node.site) {
-            Some(own) => own,
-            // A single node advertises the public address, and follows when that changes.
-            None if self.book.configured_public.get(&node.name) == Some(advertised) => {
-                &self.book.public
-            }
-            None => advertised,
-        }
+        // A single node advertises the public address, and follows when that changes.
+        let follows = self.book.configured_public.get(&node.name) == Some(advertised);
+        let of_node = if follows { &self.book.public } else { advertised };
+        let own = self.book.sites.get(&node.site);
+        self.first_usable(own.into_iter().chain([of_node]).map(String::as_str))
     }
 
     /// Returns the `host:port` at which to reach a node of `site` that is configured to advertise
@@ -222,8 +243,8 @@ impl Addresses {
 
     /// Returns the origins that are in use: the public address and the sites'.
     pub fn reachable(&self) -> BTreeSet<String> {
-        let sites = self.sites().into_iter().chain(self.pending_sites());
-        let origins = sites.map(|site| site.url).chain([self.public.clone()]);
+        let chosen = self.book.sites.values().chain([&self.book.public, &self.public]).cloned();
+        let origins = self.sites().into_iter().map(|site| site.url).chain(chosen);
         origins.filter(|origin| config::is_origin(origin)).collect()
     }
 
@@ -253,26 +274,44 @@ impl Addresses {
 impl ServiceContext {
     /// Returns the cluster's addresses from the local replica.
     pub fn addresses(&self) -> Addresses {
-        let book = self.store.local_settings(AddressBook::ID).unwrap_or_else(|refusal: Refusal| {
-            tracing::error!(problem = refusal.message, "cannot read the cluster's addresses");
-            AddressBook::default()
-        });
-        self.addresses_in(book)
+        self.addresses_in(self.address_book())
     }
 
     /// Returns the addresses that the cluster has with `book`.
     pub fn addresses_in(&self, book: AddressBook) -> Addresses {
-        let public = book.public.clone();
-        let mut addresses = Addresses { book, nodes: self.cluster.nodes(), public };
-        if addresses.public.is_empty() {
-            addresses.public.clone_from(&self.config.borrow().cluster.address);
+        let pause = self.store.local_control().get::<OutboundPause>(OutboundPause::ID);
+        let withheld = pause.ok().flatten().map(|pause| pause.value.original_addresses);
+        self.addresses_without(book, withheld.unwrap_or_default())
+    }
+
+    /// Like [`Self::addresses`], but a restored cluster also has those of its original. This is for
+    /// what a recovery needs before the resume, such as certificates.
+    pub fn addresses_once_resumed(&self) -> Addresses {
+        self.addresses_without(self.address_book(), Vec::new())
+    }
+
+    fn address_book(&self) -> AddressBook {
+        self.store.local_settings(AddressBook::ID).unwrap_or_else(|refusal: Refusal| {
+            tracing::error!(problem = refusal.message, "cannot read the cluster's addresses");
+            AddressBook::default()
+        })
+    }
+
+    fn addresses_without(&self, book: AddressBook, withheld: Vec<String>) -> Addresses {
+        let nodes = self.cluster.nodes();
+        let addresses = Addresses { book, nodes, public: String::new(), withheld };
+        let config = self.config.borrow();
+
+        let this_node = addresses.nodes.iter().find(|node| node.name == self.node_name);
+        let of_site = this_node.map_or("", |node| addresses.of_site_with(node));
+        let candidates = [addresses.book.public.as_str(), &config.cluster.address, of_site];
+        let mut public = addresses.first_usable(candidates).to_owned();
+
+        // A copy that has only the names of its original is certain of just one address.
+        if public.is_empty() && !addresses.withheld.is_empty() {
+            public = config.origin_at(&format!("127.0.0.1:{}", config.listen.api.port()));
         }
-        if addresses.public.is_empty() {
-            let this_node = addresses.nodes.iter().find(|node| node.name == self.node_name);
-            let origin = this_node.map_or("", |node| addresses.of_site_with(node)).to_owned();
-            addresses.public = origin;
-        }
-        addresses
+        Addresses { public, ..addresses }
     }
 
     /// Returns the origin with which every link starts. See [`Addresses::public`].

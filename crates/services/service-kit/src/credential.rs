@@ -10,6 +10,7 @@
 use keyring::token::{self, TokenPurpose};
 use proto_api::v1::Refusal;
 
+use crate::endings::Ending;
 use crate::{CONTROL_GROUP, DAY_MS, ServiceContext, Transaction, short_hash};
 
 const PURPOSE: TokenPurpose = TokenPurpose::CredentialReference;
@@ -112,7 +113,7 @@ impl ServiceContext {
         }
         let revoked = RevokedCredential { id: credential.record_id(), wall_ms: self.now_ms() };
         let mut writes = Transaction::default();
-        writes.put(&revoked).use_reserve();
+        writes.put(&revoked).outlast_restores(&Ending::with(&revoked, revoked.wall_ms));
         self.store.commit(credential.group, writes).await.map(drop)
     }
 

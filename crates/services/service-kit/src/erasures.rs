@@ -35,7 +35,8 @@ pub struct Tombstone {
 
 crate::entity!(|tombstone| Tombstone { kind: TOMBSTONE, reserved: true, id: tombstone.id.clone() });
 
-/// Exists in a cell while its backup destination lacks some of its tombstones.
+/// Exists in a group while its backup destination lacks some of its tombstones or
+/// [endings](crate::endings).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Unlisted {
     /// When to copy them, in Unix milliseconds.

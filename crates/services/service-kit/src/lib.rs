@@ -30,6 +30,7 @@ mod data_export;
 mod deletion_log;
 mod directory;
 mod disk_room;
+pub mod endings;
 mod entity;
 pub mod erasures;
 mod failures;

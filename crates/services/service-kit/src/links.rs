@@ -6,12 +6,14 @@
 //! A test refuses a new cycle of links. To reach a service that depends on it, a service emits an
 //! event or offers a [`Hook`].
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use proto_api::v1::{Attachment, ConversationSummary, Principal, Refusal};
 use requests::errors::not_leader;
 
+use crate::endings::Repeater;
 use crate::portable::Portable;
 use crate::{Redaction, Registry};
 
@@ -135,6 +137,8 @@ pub struct Links {
     pub personal_data: Arc<parking_lot::Mutex<Vec<Weak<dyn PersonalData>>>>,
     /// Every service that keeps customer data on this node's disk, outside the record store.
     pub local_copies: Arc<parking_lot::Mutex<Vec<Weak<dyn crate::LocalCopies>>>>,
+    /// The services that repeat their endings after a restore, by the kind of the ending.
+    pub repeaters: Arc<parking_lot::Mutex<BTreeMap<&'static str, Weak<dyn Repeater>>>>,
     /// Every kind of setting that names a site. See `ServiceContext::names_sites`.
     pub site_renames: Arc<parking_lot::Mutex<Vec<crate::SiteRenameHook>>>,
     /// The same settings, for the retirement of a site.

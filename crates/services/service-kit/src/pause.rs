@@ -15,6 +15,10 @@ pub struct OutboundPause {
     /// The backup that the cluster was restored from.
     #[prost(string, tag = "1")]
     pub backup_id: String,
+    /// The origins of the cluster that made the backup. This one may be a test copy beside it, so it
+    /// points no link and no client at them.
+    #[prost(string, repeated, tag = "2")]
+    pub original_addresses: Vec<String>,
 }
 
 impl OutboundPause {

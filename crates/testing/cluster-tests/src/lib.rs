@@ -82,6 +82,7 @@ mod regions;
 mod replace_node;
 mod reporting_stories;
 mod residency_canary;
+mod restored_endings;
 mod rollback;
 mod routing_text;
 mod scripted_day_test;

@@ -511,7 +511,7 @@ impl LocalCluster {
     /// Returns true if `status` reports a healthy cluster in which every node is reachable.
     pub fn is_healthy(&self, status: &api::GetStatusResponse) -> bool {
         let reachable = status.nodes.iter().filter(|node| node.reachable).count();
-        status.health() == api::Health::Ok && reachable == self.nodes.len()
+        status.is_sound() && reachable == self.nodes.len()
     }
 
     /// Returns the index of the node that leads the first cell, as reported by any running node.

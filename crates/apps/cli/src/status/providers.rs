@@ -1,7 +1,4 @@
 //! The health of the channel accounts in `antiphon status`.
-//!
-//! It does not affect the cluster's health or the exit code, so that a provider's outage does not
-//! hold up a rolling upgrade.
 
 use std::time::Duration;
 

@@ -3,14 +3,14 @@
 //! One good response is not enough, because it may come just before a node stops or an election
 //! starts. The cluster must stay healthy, with the same processes and leaders, for `SETTLE_TIME`.
 //! Leadership need not be back at the home sites: that can take an operator's decision, and it does
-//! not affect fault tolerance.
+//! not affect fault tolerance. Neither do the problems of channels, backups and webhooks.
 
 use std::time::Duration;
 
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_duration, pluralize};
 use client::CallError;
-use client::api::{self, ErrorReason, Health};
+use client::api::{self, ErrorReason};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The interval between polls.
@@ -89,8 +89,8 @@ fn timed_out(timeout: Duration, obstacle: &str) -> CliError {
 
 /// Returns the first reason that one response gives not to stop a node.
 fn problem(status: &api::GetStatusResponse) -> Option<String> {
-    if status.health() != Health::Ok {
-        let first = status.problems.first().cloned();
+    if !status.is_sound() {
+        let first = status.cluster_problems().next().cloned();
         return first.or_else(|| Some("its health is unknown".to_owned()));
     }
     let Some(stats) = &status.stats else {
@@ -136,6 +136,7 @@ fn voters(group: &api::GroupView) -> impl Iterator<Item = &api::MemberView> {
 #[cfg(test)]
 mod tests {
     use client::CallErrorKind;
+    use client::api::Health;
 
     use super::*;
 
@@ -194,6 +195,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn voter_that_keeps_up_under_load_has_caught_up() {
         assert_eq!(wait(|ms| healthy(1, ms, Some(40))).await, Ok(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn problem_of_a_service_holds_up_no_restart_and_hides_no_other() {
+        let degraded = |problems: &[&str]| {
+            Ok(api::GetStatusResponse {
+                health: Health::Degraded.into(),
+                problems: problems.iter().map(ToString::to_string).collect(),
+                service_problems: vec!["channel mail is down".to_owned()],
+                ..healthy(1, 7, Some(0))?
+            })
+        };
+        assert_eq!(wait(|_| degraded(&["channel mail is down"])).await, Ok(2));
+        let failure = wait(|_| degraded(&["channel mail is down", "the disk is full"])).await;
+        assert!(failure.unwrap_err().message.ends_with("the disk is full"));
     }
 
     #[tokio::test(start_paused = true)]

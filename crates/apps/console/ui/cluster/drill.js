@@ -104,7 +104,9 @@ export function DrillCard({ status }) {
   const drill = lastDrill.value?.clusterId === status.clusterId ? lastDrill.value : undefined;
   const running = drill?.outcome ? undefined : drill;
   const hasSites = sitesOf(status).length >= SITES_MIN;
-  const canStart = hasSites && status.health === "HEALTH_OK";
+  const hasOnlyServiceProblems =
+    status.health === "HEALTH_DEGRADED" && status.problems.every((problem) => status.serviceProblems?.includes(problem));
+  const canStart = hasSites && (status.health === "HEALTH_OK" || hasOnlyServiceProblems);
   const ending = useAction();
   const isEnding = ending.busy || !!running?.isEnding;
   return html`<section class="card drill" aria-label=${t("drill")}>

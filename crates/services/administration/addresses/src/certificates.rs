@@ -81,7 +81,7 @@ pub(crate) struct Certificates {
 
 /// Returns the host names that this node serves.
 pub(crate) fn duties(context: &ServiceContext) -> BTreeMap<String, Duty> {
-    let addresses = context.addresses();
+    let addresses = context.addresses_once_resumed();
     let mut origins = vec![(addresses.public().to_owned(), Duty::Require)];
     origins.extend(addresses.former().iter().map(|former| (former.clone(), Duty::Order)));
     for site in addresses.sites().into_iter().chain(addresses.pending_sites()) {

@@ -91,8 +91,9 @@ async fn change<R>(
 }
 
 fn describe(context: &ServiceContext, book: AddressBook) -> v1::Addresses {
-    let is_public_url_set = !book.public.is_empty();
+    let chosen = book.public.clone();
     let addresses = context.addresses_in(book);
+    let is_public_url_set = !chosen.is_empty() && chosen == addresses.public();
     let mut sites = [addresses.sites(), addresses.pending_sites()].concat();
     sites.sort();
     let describe_site = |address: SiteAddress| v1::SiteAddress {

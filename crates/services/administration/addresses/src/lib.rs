@@ -65,6 +65,12 @@ impl AddressService {
     pub async fn public_address(&self) -> String {
         // The wait fails only if the node stops.
         drop(self.is_configured.clone().wait_for(|is_configured| *is_configured).await);
+
+        // In a recovery, the operator has just pointed the configured name at this node.
+        let configured = self.context.config.borrow().cluster.address.clone();
+        if !configured.is_empty() && self.context.addresses_once_resumed().public() == configured {
+            return configured;
+        }
         self.context.public_url()
     }
 

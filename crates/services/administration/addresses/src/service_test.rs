@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::ErrorReason;
-use service_kit::Registry;
 use service_kit::testing::{MemoryCluster, reachable_node};
+use service_kit::{CONTROL_GROUP, OutboundPause, Registry, Transaction};
 use service_testkit::{SAMPLE_ROUTING, TestNode};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -153,4 +153,36 @@ async fn node_orders_the_shared_names_and_its_own_but_serves_all() {
         ("support.example.com", Duty::Require),
     ];
     assert_eq!(duties(&node.context), expected.map(|(host, duty)| (host.to_owned(), duty)).into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_hands_out_no_address_of_its_original_until_it_is_resumed() {
+    const SITE: &str = "https://frankfurt.example.com";
+    const COPY: &str = "https://copy.example.com";
+    let (node, cluster) = start().await;
+    cluster.nodes.lock()[0].advertised = COPY.to_owned().into();
+    node.call(public(SUPPORT)).await.unwrap();
+    node.call(site("fra", SITE)).await.unwrap();
+    let context = &node.context;
+    let handed_out = || {
+        let sites = context.addresses().sites().into_iter().map(|site| site.url);
+        Vec::from_iter([context.public_url()].into_iter().chain(sites))
+    };
+
+    let mut pause = Transaction::default();
+    let original_addresses = vec![SUPPORT.to_owned(), SITE.to_owned()];
+    pause.put(&OutboundPause { original_addresses, ..OutboundPause::default() });
+    context.store.commit(CONTROL_GROUP, pause).await.unwrap();
+    assert_eq!(handed_out(), [COPY, COPY]);
+
+    // The copy was started with the original's configuration, as a real recovery is.
+    cluster.nodes.lock()[0].advertised = SUPPORT.to_owned().into();
+    assert!(matches!(&handed_out()[..], [only] if only.contains("//127.0.0.1")));
+    assert!(context.addresses().accepted().contains(SUPPORT));
+    assert!(duties(context)["support.example.com"] == Duty::Require);
+
+    let mut resume = Transaction::default();
+    resume.delete::<OutboundPause>(OutboundPause::ID);
+    context.store.commit(CONTROL_GROUP, resume).await.unwrap();
+    assert_eq!(handed_out(), [SUPPORT, SITE]);
 }

@@ -58,6 +58,7 @@ async fn change_password(
         let change = PasswordChange::Routine { reset_generation };
         user.set_password(password, change, &mut transaction, auth.context.now_ms());
         user.kept_session.clone_from(&caller.credential_id);
+        crate::restored::note_change(auth, &read.value, &user, &mut transaction).await?;
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::ChangePasswordResponse {}))
     };

@@ -19,6 +19,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
     already_exists, field_invalid, is_transient, not_found, refusal, unauthenticated,
 };
+use service_kit::endings::Ending;
 use service_kit::{CONTROL_GROUP, Entity as _, Reference, Transaction};
 
 use crate::stored::ApiKey;
@@ -93,7 +94,7 @@ pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal>
     let bytes = jwt::decode(key).filter(|bytes| bytes.len() == HINT_BYTES + SECRET_BYTES);
     let bytes = bytes.ok_or_else(tokens::invalid)?;
     let (given_hint, secret) = bytes.split_at(HINT_BYTES);
-    let snapshot = auth.context.store.local_control();
+    let snapshot = auth.credentials()?;
     let Some(key) = snapshot.find::<ApiKey>(&jwt::sha256(secret))? else {
         let revision = given_hint.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let is_newer = revision > snapshot.0.revision()
@@ -268,6 +269,7 @@ async fn revoke(
         let read = auth.get::<ApiKey>(name).await?.ok_or_else(|| not_found(ApiKey::KIND, name))?;
         let mut transaction = Transaction::default();
         transaction.require_unchanged(&read).delete::<ApiKey>(name);
+        transaction.outlast_restores(&Ending::without::<ApiKey>(name, auth.context.now_ms()));
         Ok((transaction, ()))
     };
     auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;

@@ -63,7 +63,7 @@ impl Authenticator for Auth {
 impl Auth {
     /// Checks a session against the user's current record.
     fn staff(&self, session: Session, expires_wall_ms: u64) -> Result<Principal, Refusal> {
-        let snapshot = self.context.store.local_control();
+        let snapshot = self.credentials()?;
         if snapshot.0.revision() < session.revision {
             return Err(tokens::node_behind());
         }

@@ -5,7 +5,8 @@
 //! signed tokens in `tokens` and the keys in `api_keys`. Staff obtain a token through `sign_in` or
 //! `sso`, and customers through `visitors`. `people` adds a person as a user and, through `agents`, as
 //! an agent. They choose their password with one of the `password_links`. `lost_access` ends what a
-//! staff user has set up, and `logout` ends a visitor's tokens.
+//! staff user has set up, `restored` keeps it ended after a restore, and `logout` ends a visitor's
+//! tokens.
 //!
 //! Invariant: passwords and API keys are stored only as hashes, and other secrets only encrypted.
 
@@ -35,6 +36,7 @@ mod people;
 #[cfg(test)]
 mod people_test;
 mod policy;
+mod restored;
 mod samples;
 #[cfg(test)]
 mod second_factor_test;
@@ -132,6 +134,8 @@ pub async fn register(
     context.links.people.set(&people);
     let confirmer: Arc<dyn service_kit::PeerHandler> = auth.clone();
     context.peers.serve(confirmation::METHOD, &confirmer);
+    context.repeats_endings(restored::ACCESS, &auth);
+    context.repeats_endings(restored::SECOND_FACTOR, &auth);
     let handlers = [
         account::declare,
         api_keys::declare,
@@ -185,10 +189,21 @@ impl Auth {
     /// Reads an entity from the control leader, or from the local replica if the leader does not
     /// respond in time.
     async fn get_available<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
+        self.credentials()?;
         match tokio::time::timeout(LEADER_WAIT, self.get(id)).await {
             Ok(Ok(found)) => Ok(found),
             _ => self.fallback_replica()?.get(id),
         }
+    }
+
+    /// Returns the local replica, unless it is from a backup and may have credentials that have ended.
+    fn credentials(&self) -> Result<Snapshot, Refusal> {
+        let control = self.context.store.local_control();
+        if control.has_ended_credentials() {
+            let message = "the restored cluster is still ending revoked credentials; retry shortly";
+            return Err(refusal(ErrorReason::ClusterForming, message).retry(RETRY_QUORUM_MS));
+        }
+        Ok(control)
     }
 
     /// Returns the replica that a sign-in reads if the control leader does not respond. A node that

@@ -9,17 +9,27 @@
 use proto_api::v1::{Refusal, Role};
 use service_kit::{PasswordHistory, Transaction};
 
-use crate::Auth;
 use crate::stored::User;
 use crate::users::STAFF_ROLES;
+use crate::{Auth, restored};
 
-fn rank(role: Role) -> Option<usize> {
+pub(crate) fn rank(role: Role) -> Option<usize> {
     STAFF_ROLES.iter().position(|known| *known == role)
 }
 
 /// Adds to the transaction that replaces `before` with `after` what that change ends. The transaction
 /// must require that the user is unchanged.
 pub(crate) async fn record(
+    auth: &Auth,
+    before: &User,
+    after: &mut User,
+    transaction: &mut Transaction,
+) -> Result<(), Refusal> {
+    advance_history(auth, before, after, transaction).await?;
+    restored::note_change(auth, before, after, transaction).await
+}
+
+async fn advance_history(
     auth: &Auth,
     before: &User,
     after: &mut User,

@@ -379,7 +379,11 @@ async fn disable(
 }
 
 /// Returns the settings of the agent that leaves with the user `name`, or nothing if none does.
-async fn settings_to_save(auth: &Auth, agent: &str, name: &str) -> Result<String, Refusal> {
+pub(crate) async fn settings_to_save(
+    auth: &Auth,
+    agent: &str,
+    name: &str,
+) -> Result<String, Refusal> {
     if agent.is_empty() || is_shared(auth, agent, name).await? {
         return Ok(String::new());
     }

@@ -9,6 +9,7 @@ use outbound::address_guard::parse_url;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
+use service_kit::endings::Ending;
 use service_kit::{CONTROL_GROUP, SealedValue, SecretPurpose, Transaction, require};
 
 use crate::{Auth, v1};
@@ -72,9 +73,14 @@ async fn set(
         let mut transaction = Transaction::default();
         transaction.put(&sealed);
         // Replacing a leaked secret must work while the store is full, and so must a first backup.
-        if purpose == Some(SecretPurpose::Backup) || auth.get::<SealedValue>(&name).await?.is_some()
-        {
+        let replaces = auth.get::<SealedValue>(&name).await?.is_some();
+        if purpose == Some(SecretPurpose::Backup) || replaces {
             transaction.use_reserve();
+        }
+        // Whoever has the former identity secret could pose as any customer after a restore.
+        if replaces && request.name.starts_with(IDENTITY_PREFIX) {
+            let now_ms = auth.context.now_ms();
+            transaction.outlast_restores(&Ending::without::<SealedValue>(&name, now_ms));
         }
         Ok((transaction, ()))
     };
@@ -114,6 +120,7 @@ async fn delete(
         let read = read.ok_or_else(|| not_found("secret", &request.name))?;
         let mut transaction = Transaction::default();
         transaction.require_unchanged(&read).delete::<SealedValue>(&name);
+        transaction.outlast_restores(&Ending::without::<SealedValue>(&name, auth.context.now_ms()));
         Ok((transaction, v1::DeleteSecretResponse {}))
     };
     auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await

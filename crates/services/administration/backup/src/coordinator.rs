@@ -97,7 +97,7 @@ pub(crate) fn describe(error: &BackupError) -> String {
 }
 
 impl Service {
-    /// Returns the settings, which are empty until backups are configured.
+    /// Returns the settings, which have no destination until backups are configured.
     pub(crate) async fn settings(&self) -> Result<BackupSettings, Refusal> {
         let read = self.context.store.settings::<Settings>(SETTINGS_ID).await?;
         Ok(read.value.settings.unwrap_or_default())
@@ -175,13 +175,21 @@ impl Service {
         };
         let mut finished = entry.value.clone();
         let mut writes = Transaction::default();
+        let now_ms = self.context.now_ms();
+        let catalog = self.catalog().await?;
+        let catalog = Vec::from_iter(catalog.iter().map(|stored| &stored.value));
+        finished.earlier_verified_wall_ms = model::last_verified_ms(&catalog, now_ms);
         let backup = finished.backup.get_or_insert_default();
-        backup.finished_wall_ms = self.context.now_ms();
+        backup.finished_wall_ms = now_ms;
         match result {
             Ok(parts) => {
                 backup.error =
                     model::missing_data_note(parts.iter().flat_map(|located| &located.part));
                 backup.set_state(BackupState::Complete);
+                // Backups share objects, so damage would otherwise pass from one to the next unseen.
+                if backup.requested_by.is_empty() && model::needs_verification(&catalog, now_ms) {
+                    backup.set_verification(VerificationState::Running);
+                }
                 finished.parts = parts;
             }
             Err(error) => {

@@ -1,9 +1,11 @@
-//! Lists each cell's erasures at its destination, so that a restore of an older backup applies them.
+//! Lists each group's erasures and other [endings](service_kit::endings) at its destination, so that a
+//! restore of an older backup applies them.
 //!
-//! A list has the cell's tombstones, which are hashes and times. It is always encrypted, with a key
+//! A list names customers only by their hashes. It is always encrypted, with a key
 //! that derives from the lasting key. A restored cluster keeps that key, so it shares the
 //! directory of lists with its predecessors, and with no other cluster. Lists are never pruned.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::errors::{RefusalExt as _, refusal};
+use service_kit::endings::{Ending, RestoredEndings};
 use service_kit::erasures::{RestoredErasures, Tombstone, Unlisted};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Store, Stored, Timer,
@@ -34,11 +37,15 @@ const LIST_NAME: &str = "erasure list";
 /// How much earlier than its commit a tombstone can be dated.
 const DATING_MARGIN_MS: u64 = DAY_MS;
 
-/// The content of a list's file.
+/// What a restore must not bring back. This is the content of a list's file.
 #[derive(Clone, PartialEq, prost::Message)]
-struct List {
+pub struct List {
+    /// The erased customers.
     #[prost(message, repeated, tag = "1")]
-    tombstones: Vec<Tombstone>,
+    pub tombstones: Vec<Tombstone>,
+    /// Everything else that has ended.
+    #[prost(message, repeated, tag = "2")]
+    pub endings: Vec<Ending>,
 }
 
 /// Returns the directory of a cluster's lists, and their key.
@@ -47,13 +54,15 @@ fn locate(root: &Storage, cluster_key: &Keyring) -> (Storage, Keyring) {
     (directory, Keyring::from_key(cluster_key.derive_lasting(LIST_NAME)))
 }
 
-/// Returns the latest erasure of each identity in `roots`, if a backup that started at
-/// `started_wall_ms` may lack it.
+/// Returns the latest erasure of each identity in `roots`, and the latest ending of each subject, if a
+/// backup that started at `started_wall_ms` may lack it.
 pub(crate) async fn since(
     roots: &[Storage],
     cluster_key: &Keyring,
     started_wall_ms: u64,
-) -> Result<Vec<Tombstone>> {
+) -> Result<List> {
+    let earliest_ms = started_wall_ms.saturating_sub(DATING_MARGIN_MS);
+    let mut endings = Vec::new();
     let mut latest = BTreeMap::<String, u64>::new();
     for root in roots {
         let (directory, key) = locate(root, cluster_key);
@@ -66,7 +75,7 @@ pub(crate) async fn since(
             let Some(list) = opened.and_then(|bytes| List::decode(bytes.as_slice()).ok()) else {
                 return Err(BackupError::Damaged(format!(
                     "the list of erasures {} is truncated or was modified; move it away to restore \
-                     without it, and then repeat those erasures",
+                     without it, and then repeat its erasures, revocations and redactions",
                     directory.path_of(&name).display()
                 )));
             };
@@ -74,21 +83,32 @@ pub(crate) async fn since(
                 let latest_ms = latest.entry(tombstone.id).or_default();
                 *latest_ms = tombstone.erased_wall_ms.max(*latest_ms);
             }
+            endings.extend(list.endings.into_iter().filter(|ending| ending.wall_ms >= earliest_ms));
         }
     }
-    let earliest_ms = started_wall_ms.saturating_sub(DATING_MARGIN_MS);
+
+    // Former destinations and restored clusters list the same subjects.
+    endings.sort_by_cached_key(|ending| (ending.group, ending.id(), Reverse(ending.wall_ms)));
+    endings.dedup_by_key(|ending| (ending.group, ending.id()));
     latest.retain(|_, erased_wall_ms| *erased_wall_ms >= earliest_ms);
-    Ok(latest.into_iter().map(|(id, erased_wall_ms)| Tombstone { erased_wall_ms, id }).collect())
+    let tombstones =
+        latest.into_iter().map(|(id, erased_wall_ms)| Tombstone { erased_wall_ms, id });
+    Ok(List { tombstones: tombstones.collect(), endings })
 }
 
-/// Refuses while a restored cluster has erasures to apply, whose customers must receive nothing.
+/// Refuses while a restored cluster has erasures or endings to apply. It would otherwise write to
+/// customers who must receive nothing.
 pub(crate) async fn check_applied(store: &Store) -> Result<(), Refusal> {
-    let scan = Scan { limit: 1, ..Scan::prefix(RestoredErasures::KIND, Order::Id, "") };
-    if store.scan::<RestoredErasures>(CONTROL_GROUP, scan).await?.items.is_empty() {
+    let first = |kind| Scan { limit: 1, ..Scan::prefix(kind, Order::Id, "") };
+    let (erasures, endings) = futures::try_join!(
+        store.scan::<RestoredErasures>(CONTROL_GROUP, first(RestoredErasures::KIND)),
+        store.scan::<RestoredEndings>(CONTROL_GROUP, first(RestoredEndings::KIND)),
+    )?;
+    if erasures.items.is_empty() && endings.items.is_empty() {
         return Ok(());
     }
-    let message =
-        "the cluster is still applying the erasures that followed the backup; retry later";
+    let message = "the cluster is still applying the erasures, opt-outs and redactions that followed \
+                   the backup; retry later";
     Err(refusal(ErrorReason::Conflict, message).retry(requests::limits::RETRY_BUSY_MS))
 }
 
@@ -109,35 +129,35 @@ impl Timer for Lister {
         Some(RETRY.delay_ms_max)
     }
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let context = &self.0.context;
         let due = Stored::<Unlisted>::decode(due)?;
-        let sent = Box::pin(self.0.send_erasures(cell)).await;
+        let sent = Box::pin(self.0.send_erasures(group)).await;
         let mut writes = Transaction::default();
         match sent {
             Ok(()) => writes.require_unchanged(&due).delete::<Unlisted>(&due.value.id()),
             Err(error) => {
-                tracing::warn!(cell, %error, "cannot list erasures at the backup destination");
+                tracing::warn!(group, %error, "cannot list erasures at the backup destination");
                 writes.update(&due, &Unlisted { due_wall_ms: RETRY.due_ms(1, context.now_ms()) })
             }
         };
-        context.store.commit(cell, writes).await.map(drop)
+        context.store.commit(group, writes).await.map(drop)
     }
 }
 
 impl Service {
-    /// Writes a cell's list to every destination that was ever used and may store it, because the
+    /// Writes a group's list to every destination that was ever used and may store it, because the
     /// backups in a former one can still be restored.
     ///
     /// A destination that is neither configured nor in the catalog may no longer exist. Its failure
     /// is only logged, and the next erasure tries it again.
-    async fn send_erasures(&self, cell: u32) -> Result<()> {
+    async fn send_erasures(&self, group: u32) -> Result<()> {
         let settings = self.settings().await?;
         let catalog = self.catalog().await?;
         let parts = catalog.iter().flat_map(|entry| &entry.value.parts);
-        let listed = parts.filter(|part| part.group() == cell).flat_map(|part| &part.destination);
-        let required = Vec::from_iter(settings.destination_of(cell).into_iter().chain(listed));
-        let residency = self.replicas.residency(cell);
+        let listed = parts.filter(|part| part.group() == group).flat_map(|part| &part.destination);
+        let required = Vec::from_iter(settings.destination_of(group).into_iter().chain(listed));
+        let residency = self.replicas.residency(group);
         let scan = Scan::prefix(Mark::KIND, Order::Id, "");
         let mut result = Ok(());
         for mark in self.context.store.scan_values::<Mark>(CONTROL_GROUP, scan).await? {
@@ -147,16 +167,16 @@ impl Service {
             let is_own = mark.cluster_id == self.context.cluster_id;
             let former = mark.destination.as_ref().filter(|_| is_own);
             let former =
-                former.filter(|former| residency_problem(cell, &residency, former).is_none());
+                former.filter(|former| residency_problem(group, &residency, former).is_none());
             let Some(destination) = known.copied().or(former).cloned() else {
                 continue;
             };
-            let target = Target { group: cell, destination, mark: mark.mark };
+            let target = Target { group, destination, mark: mark.mark };
             match self.send_erasures_to(&target).await {
                 Ok(()) => {}
                 Err(error) if known.is_some() => result = Err(error),
                 Err(error) => {
-                    tracing::warn!(cell, %error, "cannot list erasures at a former destination");
+                    tracing::warn!(group, %error, "cannot list erasures at a former destination");
                 }
             }
         }
@@ -169,14 +189,19 @@ impl Service {
         self.run_job(&node, target, Job::ListErasures(ListErasures {})).await.map(drop)
     }
 
-    /// Replaces a cell's list in the opened destination `root`.
-    pub(crate) async fn list_erasures(&self, root: &Storage, cell: u32) -> Result<()> {
+    /// Replaces a group's list in the opened destination `root`.
+    pub(crate) async fn list_erasures(&self, root: &Storage, group: u32) -> Result<()> {
         let context = &self.context;
         let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
-        let list = List { tombstones: context.store.scan_values(cell, scan).await? };
+        let tombstones = context.store.scan_values(group, scan).await?;
+        let scan = Scan::prefix(Ending::KIND, Order::Id, "");
+        let endings = context.store.scan_values::<Ending>(group, scan).await?.into_iter();
+        let endings = endings.map(|ending| Ending { group, ..ending }).collect();
+        let list = List { tombstones, endings };
+
         let (directory, key) = locate(root, &context.keyring);
         let sealed = key.seal(LIST_NAME, &list.encode_to_vec(), &context.env.random);
-        let name = format!("{}.{}", context.cluster_id, group_name(cell));
+        let name = format!("{}.{}", context.cluster_id, group_name(group));
         directory.create().await?;
         directory.put(&name, sealed.into()).await?;
         futures::try_join!(directory.sync(), root.sync())?;

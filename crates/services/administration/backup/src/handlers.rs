@@ -11,6 +11,7 @@ use service_kit::{
     not_allowed,
 };
 
+use crate::coordinator::RETRY;
 use crate::key::vault_name;
 use crate::model::{self, SETTINGS_ID, SINGLETON};
 use crate::storage::is_bucket;
@@ -114,6 +115,10 @@ async fn set_settings(
         writes.use_reserve();
         if interval_ms == 0 {
             writes.delete::<Schedule>(SINGLETON);
+        } else if before.revision == 0 {
+            // The delay leaves time for a first `backup create`, which a running backup would refuse.
+            let delay_ms = interval_ms.min(RETRY.delay_ms_max);
+            writes.put(&Schedule { due_wall_ms: now_ms + delay_ms });
         } else if interval_ms != before.value.settings.unwrap_or_default().interval_ms {
             writes.put(&Schedule { due_wall_ms: now_ms + interval_ms });
         }

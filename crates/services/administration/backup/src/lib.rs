@@ -11,7 +11,7 @@
 //! | `jobs`, `writer` | The work on the node that writes to a destination. |
 //! | `storage`, `format`, `key` | Directories and buckets, the files in them, and the recovery key. |
 //! | `mark`, `watch`, `rehearsal` | Recognizing a destination, and the checks between backups. |
-//! | `erasures` | The list of erased customers, which a restore applies. |
+//! | `erasures`, `endings` | The lists of what a restore must not bring back, and their replay. |
 //! | `data_export` | The scheduled export of CSV files, which uses the same destinations and jobs. |
 //! | `reader` | Listing, verifying and extracting backups without a cluster. |
 //!
@@ -32,6 +32,7 @@
 
 mod coordinator;
 mod data_export;
+mod endings;
 mod erasures;
 mod format;
 mod handlers;
@@ -57,6 +58,7 @@ use service_kit::{PeerHandler, Registry, ServiceContext};
 use types::ids::MachineVersion;
 use types::routing_config::Residency;
 
+pub use erasures::List;
 pub use key::RecoveryKey;
 pub use metrics::METRICS;
 pub use model::uses_of_nodes;
@@ -223,6 +225,7 @@ fn start(
     watch::start(&service);
     coordinator::register(&service, registry);
     registry.timers.push(Arc::new(erasures::Lister(service.clone())));
+    registry.timers.push(Arc::new(endings::Replayer(context.clone())));
     registry.timers.push(Arc::new(data_export::Exporter(service.clone())));
     registry.serve(&v1::SCHEMA, &[handlers::declare, data_export::declare], service.clone());
     service

@@ -12,6 +12,7 @@ use telemetry::metrics::{MetricDesc, MetricKind, Registry};
 
 use crate::model::SETTINGS_ID;
 use crate::stored::{CatalogEntry, Settings};
+use crate::watch::settings_in;
 use crate::{Service, data_export, model};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
@@ -33,6 +34,10 @@ pub const METRICS: &[MetricDesc] = &[
     gauge(
         "antiphon_backup_failed",
         "1 if the newest finished backup failed or lacks data, or if a verification has failed since the newest complete one started.",
+    ),
+    gauge(
+        "antiphon_backup_missing",
+        "1 if there is a destination, but no complete backup from the last two intervals and 15 minutes. Without a schedule, the limit is eight days.",
     ),
     gauge(
         "antiphon_outbound_paused",
@@ -97,6 +102,16 @@ pub(crate) fn failure(finished: &[Stored<CatalogEntry>]) -> Option<String> {
     is_damaged.then(|| "a backup has failed its verification".to_owned())
 }
 
+/// Says that a backup is missing or stale, unless the cluster is not meant to make any.
+pub(crate) fn gap(store: &Store, finished: &[Stored<CatalogEntry>], now_ms: u64) -> Option<String> {
+    let settings = settings_in(&store.local_control());
+    if settings.destination.is_none() || store.is_outbound_paused() {
+        return None;
+    }
+    let entries = Vec::from_iter(finished.iter().map(|entry| &entry.value));
+    model::gap(&entries, settings.interval_ms, now_ms)
+}
+
 impl Collector for Gauges {
     fn desc(&self) -> Vec<&Desc> {
         self.gauges.iter().flat_map(Collector::desc).collect()
@@ -114,8 +129,9 @@ impl Collector for Gauges {
         let control = self.store.local_control();
         let values = [
             success_ms.map_or(0, |wall_ms| wall_ms.min(now_ms)) / 1_000,
-            stored.settings.map_or(0, |settings| settings.interval_ms) / 1_000,
+            settings_in(&control).interval_ms / 1_000,
             failure(&finished).is_some().into(),
+            gap(&self.store, &finished, now_ms).is_some().into(),
             self.store.is_outbound_paused().into(),
             self.lacks_destination.load(Ordering::Relaxed).into(),
             data_export::complete_wall_ms(&control) / 1_000,

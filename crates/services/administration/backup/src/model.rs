@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use service_kit::{ClusterNode, DAY_MS, Entity as _, group_name};
+use service_kit::{ClusterNode, DAY_MS, Entity as _, HOUR_MS, MINUTE_MS, group_name};
 use types::routing_config::Residency;
 
 use crate::jobs::Target;
@@ -19,6 +19,14 @@ pub(crate) const SINGLETON: &str = "backup";
 /// The unique key of the backup that is running.
 const RUNNING: &str = "running";
 const KEEP_LAST_DEFAULT: u32 = 24;
+const KEEP_DAILY_DEFAULT: u32 = 7;
+/// How often the schedule reads its newest backup back.
+const VERIFICATION_INTERVAL_MS: u64 = 7 * DAY_MS;
+/// What a backup may take beyond two intervals before the last one is stale. `BackupStale` in
+/// `deploy/alerts.yml` has the same rule.
+const STALE_MARGIN_MS: u64 = 15 * MINUTE_MS;
+/// The age at which a backup is stale if there is no schedule. It allows for a weekly job elsewhere.
+const UNSCHEDULED_AGE_MS_MAX: u64 = 8 * DAY_MS;
 /// The number of failed backups that the catalog shows.
 const FAILURES_KEPT: usize = 10;
 /// The difference between two nodes' clocks that is not taken for a jump.
@@ -45,6 +53,17 @@ impl service_kit::Settings for Settings {
     fn scope(&self) -> &str {
         SETTINGS_ID
     }
+
+    /// A client that only adds a destination to these gets a schedule.
+    fn defaults() -> Self {
+        let settings = BackupSettings {
+            interval_ms: HOUR_MS,
+            keep_last: KEEP_LAST_DEFAULT,
+            keep_daily: KEEP_DAILY_DEFAULT,
+            ..BackupSettings::default()
+        };
+        Self { settings: Some(settings), since_wall_ms: 0 }
+    }
 }
 
 service_kit::record_kind!(Settings);
@@ -59,10 +78,7 @@ service_kit::entity!(|entry| CatalogEntry {
         entry.is_running().then(|| format!("{RUNNING}/{}", entry.cluster_id))
     ),
     // The work is due at once, whatever the clock shows.
-    due_at_ms: {
-        let is_verifying = entry.facts().verification() == VerificationState::Running;
-        u64::from(entry.is_running() || is_verifying)
-    },
+    due_at_ms: u64::from(entry.is_running() || entry.is_verifying()),
 });
 
 impl CatalogEntry {
@@ -72,6 +88,10 @@ impl CatalogEntry {
 
     pub(crate) fn is_running(&self) -> bool {
         self.facts().state() == BackupState::Running
+    }
+
+    fn is_verifying(&self) -> bool {
+        self.facts().verification() == VerificationState::Running
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -219,6 +239,39 @@ pub(crate) fn is_ahead(wall_ms: u64, latest_ms: u64) -> bool {
     wall_ms > latest_ms.saturating_add(CLOCK_TOLERANCE_MS)
 }
 
+/// Returns when any backup was last verified, or 0. A time in the future does not count.
+pub(crate) fn last_verified_ms(catalog: &[&CatalogEntry], now_ms: u64) -> u64 {
+    let times = catalog
+        .iter()
+        .flat_map(|entry| [entry.facts().verified_wall_ms, entry.earlier_verified_wall_ms]);
+    times.filter(|wall_ms| !is_ahead(*wall_ms, now_ms)).max().unwrap_or_default()
+}
+
+/// Returns true if the scheduled backup that has just completed must be read back.
+pub(crate) fn needs_verification(catalog: &[&CatalogEntry], now_ms: u64) -> bool {
+    now_ms >= last_verified_ms(catalog, now_ms) + VERIFICATION_INTERVAL_MS
+        && !catalog.iter().any(|entry| entry.is_verifying())
+}
+
+/// Says that a cluster with a destination has no complete backup, or only a stale one.
+pub(crate) fn gap(catalog: &[&CatalogEntry], interval_ms: u64, now_ms: u64) -> Option<String> {
+    let complete = catalog.iter().filter(|entry| entry.is_complete()).map(|entry| entry.facts());
+    let dated = complete.filter(|backup| !is_ahead(backup.started_wall_ms, now_ms));
+    let Some(newest) = dated.max_by_key(|backup| backup.started_wall_ms) else {
+        return Some("there is no complete backup yet".to_owned());
+    };
+
+    let age_ms = now_ms.saturating_sub(newest.started_wall_ms);
+    let age_ms_max = match interval_ms {
+        0 => UNSCHEDULED_AGE_MS_MAX,
+        _ => 2 * interval_ms + STALE_MARGIN_MS,
+    };
+    (age_ms > age_ms_max).then(|| {
+        let (hours, minutes) = (age_ms / HOUR_MS, age_ms % HOUR_MS / MINUTE_MS);
+        format!("the newest complete backup is stale: it began {hours} h {minutes} min ago")
+    })
+}
+
 /// Returns the days whose last backup is kept.
 ///
 /// These are the days of the latest backups, and also the latest days up to now. The two differ only
@@ -239,7 +292,8 @@ fn retained_days(catalog: &[&CatalogEntry], count: usize, now_ms: u64) -> BTreeS
 
 /// Returns the IDs of the backups to keep. `catalog` is ordered from newest to oldest.
 ///
-/// Whatever the settings, these include the newest complete backup that has no error.
+/// Whatever the settings, these include the newest complete backup that has no error, and those
+/// that are being verified.
 pub(crate) fn retained(
     catalog: &[&CatalogEntry],
     settings: &BackupSettings,
@@ -249,6 +303,7 @@ pub(crate) fn retained(
     let is_flawless =
         |entry: &&&CatalogEntry| entry.is_complete() && entry.facts().error.is_empty();
     kept.extend(catalog.iter().find(is_flawless).map(|entry| entry.id()));
+    kept.extend(catalog.iter().filter(|entry| entry.is_verifying()).map(|entry| entry.id()));
     let mut days = retained_days(catalog, settings.keep_daily as usize, now_ms);
     let mut complete = 0;
     let mut failed = 0;

@@ -9,7 +9,6 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use keyring::Keyring;
 use platform::Env;
-use service_kit::erasures::Tombstone;
 use service_kit::{CONTROL_GROUP, group_name};
 use types::version::{FIRST_VERSION, NEWEST_VERSION};
 
@@ -17,7 +16,7 @@ use crate::format::{self, CONCURRENT_REQUESTS, MANIFEST_SUFFIX, Objects, Pacer};
 use crate::jobs::CLUSTER_KEY_NAME;
 use crate::storage::{Storage, write_file};
 use crate::stored::{File, Manifest, Part};
-use crate::{BackupError, RecoveryKey, Result, v1};
+use crate::{BackupError, List, RecoveryKey, Result, v1};
 
 /// The destinations that together hold the parts of a backup.
 pub struct Sources {
@@ -237,8 +236,8 @@ impl StoredBackup {
         keyring.map_err(|error| BackupError::Damaged(error.to_string()))
     }
 
-    /// Returns the erasures that the sources know of and that the backup may lack.
-    pub async fn later_erasures(&self) -> Result<Vec<Tombstone>> {
+    /// Returns the erasures and endings that the sources know of and that the backup may lack.
+    pub async fn ended_later(&self) -> Result<List> {
         let keyring = self.cluster_key()?;
         crate::erasures::since(&self.sources.roots, &keyring, self.manifest.started_wall_ms).await
     }

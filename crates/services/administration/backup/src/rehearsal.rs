@@ -41,7 +41,7 @@ impl Service {
             let settings = settings_in(&store.local_control());
             let is_leader = store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader());
             if !is_leader || settings.destination.is_none() || store.is_outbound_paused() {
-                self.context.problems.set(TOPIC, None);
+                self.context.problems.set_for_service(TOPIC, None);
                 continue;
             }
             let writes_buckets =
@@ -57,7 +57,7 @@ impl Service {
                 Ok(()) | Err(BackupError::Unmarked(_)) => None,
                 Err(error) => Some(format!("the next backup would fail: {}", describe(&error))),
             };
-            self.context.problems.set(TOPIC, problem);
+            self.context.problems.set_for_service(TOPIC, problem);
         }
     }
 

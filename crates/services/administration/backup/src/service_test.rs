@@ -554,7 +554,7 @@ async fn full_destination_and_lost_data_raise_the_alert() {
 async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
     let node = Fixture::new();
     let mut pause = Transaction::default();
-    pause.put(&OutboundPause { backup_id: "old".to_owned() });
+    pause.put(&OutboundPause { backup_id: "old".to_owned(), ..OutboundPause::default() });
     node.context.store.commit(CONTROL_GROUP, pause).await.unwrap();
     node.lead();
     let scheduled =
@@ -573,6 +573,66 @@ async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
     assert!(days.len() == 4 && kept.len() <= 5, "{kept:?}");
     assert_eq!(kept[0].started_wall_ms - kept[1].started_wall_ms, 12 * HOUR_MS);
     assert_eq!(node.sources().await.list().await.unwrap().len(), kept.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn destination_alone_starts_hourly_backups_with_seven_daily_ones() {
+    let node = Fixture::new();
+    node.lead();
+    assert!(node.context.problems.list().is_empty());
+    assert!(node.has_sample("antiphon_backup_interval_seconds 0"));
+    let proposed = node.call(v1::GetBackupSettingsRequest {}).await.unwrap().settings.unwrap();
+    assert_eq!((proposed.interval_ms, proposed.keep_daily), (HOUR_MS, 7));
+
+    let destination = Some(directory("/backups"));
+    node.configure(v1::BackupSettings { destination, ..proposed }).await.unwrap();
+    assert!(node.context.problems.of_services()[0].contains("no complete backup"));
+    assert!(node.has_sample("antiphon_backup_missing 1"));
+    node.clock.advance_ms(5 * service_kit::MINUTE_MS);
+    assert_eq!(node.list().await.len(), 1);
+    assert!(
+        node.context.problems.list().is_empty() && node.has_sample("antiphon_backup_missing 0")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_is_stale_after_two_intervals_or_without_a_schedule_after_eight_days() {
+    for (interval_ms, fresh_ms) in [(HOUR_MS, 2 * HOUR_MS), (0, 8 * 24 * HOUR_MS)] {
+        let node = Fixture::new();
+        let leader = node.lead();
+        node.configure(v1::BackupSettings { interval_ms, ..settings() }).await.unwrap();
+        node.back_up().await;
+        leader.stop.cancel();
+        node.clock.advance_ms(fresh_ms);
+        assert!(node.context.problems.list().is_empty());
+        node.clock.advance_ms(HOUR_MS);
+        assert!(node.context.problems.of_services()[0].contains("is stale"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn schedule_verifies_its_newest_backup_once_a_week_and_finds_shared_damage() {
+    let day_ms = 24 * HOUR_MS;
+    // The verified backup expires long before the next verification is due.
+    let daily = v1::BackupSettings { interval_ms: day_ms, keep_last: 1, ..settings() };
+    let node = Fixture::with(daily).await;
+    node.append_to_archive(0, b"archived").await;
+    let next_day = async || {
+        node.clock.advance_ms(day_ms);
+        node.list().await[0].verification()
+    };
+    assert_eq!(next_day().await, VerificationState::Passed);
+
+    let is_piece = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"archived");
+    node.disk.corrupt(&node.stored().into_iter().find(is_piece).unwrap(), 3, &[1]);
+    for _ in 0..6 {
+        assert_eq!(next_day().await, VerificationState::Unspecified);
+    }
+    assert_eq!(next_day().await, VerificationState::Failed);
+    assert!(!node.context.problems.of_services().is_empty());
+
+    next_day().await;
+    node.read(node.key()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

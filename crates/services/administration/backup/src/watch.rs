@@ -1,5 +1,5 @@
-//! The checks that run between backups: that the destinations have their marks, and that the
-//! schedule still fits the clock.
+//! The checks that run between backups: that the destinations have their marks, that the schedule
+//! still fits the clock, and that there is a recent backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, Snapshot, Transaction};
+use service_kit::{CONTROL_GROUP, ProblemSource, Snapshot, Transaction};
 
 use crate::jobs::Target;
 use crate::model::{self, SETTINGS_ID, SINGLETON};
 use crate::storage::is_bucket;
 use crate::stored::{Mark, Schedule, Settings};
 use crate::v1::BackupSettings;
-use crate::{BackupError, Service, mark};
+use crate::{BackupError, Service, data_export, mark, metrics};
 
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Requests to a bucket cost money, so it is checked only once in this many rounds.
@@ -23,6 +23,7 @@ const TOPIC: &str = "backup destination";
 
 pub(crate) fn start(service: &Arc<Service>) {
     let context = &service.context;
+    context.problems.add_source(service);
     let service = service.clone();
     let task = async move {
         // A destination that hangs must not hold up the schedule.
@@ -92,23 +93,10 @@ impl Service {
             let has_problem = !problems.is_empty();
             self.lacks_destination.store(has_problem, Ordering::Relaxed);
             let message = Vec::from_iter(problems.values().cloned()).join("; ");
-            let problem = has_problem.then_some(message);
-            self.context.problems.set(TOPIC, problem);
-            self.report_failure();
+            let problem =
+                has_problem.then(|| format!("node {}: {message}", self.context.node_name));
+            self.context.problems.set_for_service(TOPIC, problem);
         }
-    }
-
-    /// Reports a failed backup or data export, if this node leads the control group.
-    fn report_failure(&self) {
-        let store = &self.context.store;
-        let replica = store.replica(CONTROL_GROUP);
-        let is_leader = replica.is_some_and(|replica| replica.is_leader());
-        let finished = crate::metrics::finished_backups(store, &self.context.cluster_id);
-        let failure = crate::metrics::failure(&finished).filter(|_| is_leader);
-        let advise = |failure| format!("{failure}; see `antiphon backup list`, and create another");
-        self.context.problems.set("backup failure", failure.map(advise));
-        let export_failure = crate::data_export::failure(&store.local_control());
-        self.context.problems.set("data export failure", export_failure.filter(|_| is_leader));
     }
 
     /// Returns the marked destinations that this node may have to write to, by ID and mark.
@@ -144,5 +132,27 @@ impl Service {
                 target.destination.url
             )),
         }
+    }
+}
+
+impl ProblemSource for Service {
+    fn is_service(&self) -> bool {
+        true
+    }
+
+    /// Reports a failed, missing or stale backup, and a failed data export, if this node leads the
+    /// control group.
+    fn problems(&self) -> Vec<String> {
+        let store = &self.context.store;
+        if !store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader()) {
+            return Vec::new();
+        }
+        let finished = metrics::finished_backups(store, &self.context.cluster_id);
+        let gap = metrics::gap(store, &finished, self.context.now_ms());
+        let of_backups = metrics::failure(&finished).into_iter().chain(gap);
+        let advise = |problem| {
+            format!("{problem}; see `antiphon backup list`, and run `antiphon backup create`")
+        };
+        of_backups.map(advise).chain(data_export::failure(&store.local_control())).collect()
     }
 }

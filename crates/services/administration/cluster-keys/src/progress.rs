@@ -30,7 +30,7 @@ pub(crate) fn waiting(
     // As with `antiphon start --port`, so that several sites can share a machine.
     let next_port = api_port.checked_add(1).filter(|_| api_port >= UNPRIVILEGED_PORT_MIN);
     let is_valid = context.now_ms() < expires_wall_ms;
-    let public_url = context.public_url();
+    let public_url = context.addresses_once_resumed().public().to_owned();
     NewSite {
         site: site.to_owned(),
         state: if is_valid { NewSiteState::Waiting } else { NewSiteState::Expired }.into(),

@@ -10,6 +10,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, exhausted, field_invalid, not_found, refusal};
 use requests::limits::PageLimits;
+use service_kit::endings::Ending;
 use service_kit::{
     Answers, CONTROL_GROUP, Entity, Order, Page, Reference, Scan, SealedValue, ServiceContext,
     Stored, Transaction, address_refusal, ask_groups, authorize_private_host,
@@ -322,6 +323,8 @@ impl Service {
                 id: id.to_owned(),
                 due_wall_ms: self.context.now_ms() + CLEANUP_DELAY_MS,
             });
+        let now_ms = self.context.now_ms();
+        writes.outlast_restores(&Ending::without::<Endpoint>(id, now_ms));
         Ok((writes, RemoveWebhookResponse {}))
     }
 

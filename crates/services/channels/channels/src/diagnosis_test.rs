@@ -68,6 +68,7 @@ async fn wrong_secret_is_seen_from_another_site_until_it_is_replaced() {
 
     refuse(&node, "forged", 5).await;
     assert_eq!(state(&node).await, (ChannelHealth::Degraded, WebhookState::Broken));
+    assert!(node.context.problems.of_services()[0].contains("receives no messages"));
     let tested = test(&node, CHAT).await;
     assert_eq!((tested.sending(), tested.receiving()), (CheckResult::Passed, CheckResult::Failed));
     let shown = tested.channel.unwrap();

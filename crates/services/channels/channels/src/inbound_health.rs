@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep};
 use crate::held::{used_bytes, waiting_key};
 use crate::model::pending_key;
 use crate::service::Service;
-use crate::stored::{Account, Held, InboundBacklog, OutboxTask};
-use crate::suspended_room;
+use crate::stored::{Account, Held, InboundBacklog, OutboxTask, WebhookLog};
+use crate::v1::{ChannelHealth, WebhookState};
+use crate::{settings, suspended_room};
 
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a refusal is reported if nothing else arrives.
@@ -166,14 +167,49 @@ impl Service {
     }
 }
 
+impl Service {
+    /// Describes each account that is down or that refuses its provider's webhook calls. Only the
+    /// control group's leader does, because every node has the same records.
+    fn outages(&self) -> Vec<String> {
+        let store = &self.context.store;
+        if !store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader()) {
+            return Vec::new();
+        }
+        let control = store.local_control();
+        let outage = |account: &Account| {
+            let name = &account.name;
+            let config = self.context.channel_account(name).ok()?;
+            let logs = Scan::prefix(WebhookLog::KIND, Order::Id, &format!("{name}/"));
+            let logs = control.scan_values::<WebhookLog>(logs).ok()?;
+            let channel = settings::describe(self, name, &config, Some(account), &logs);
+
+            let webhooks = channel.webhooks.as_ref().map(|webhooks| webhooks.state());
+            let state = match (channel.health(), webhooks) {
+                (ChannelHealth::Down, _) => "is down",
+                (ChannelHealth::Degraded, Some(WebhookState::Broken)) => "receives no messages",
+                _ => return None,
+            };
+            let cause = channel.problem.map(|problem| format!(": {}", problem.summary));
+            let cause = cause.unwrap_or_default();
+            Some(format!("channel {name} {state}{cause}; run `antiphon channel test {name}`"))
+        };
+        let accounts = control.all::<Account>().unwrap_or_default();
+        accounts.iter().filter_map(|account| outage(&account.value)).collect()
+    }
+}
+
 impl ProblemSource for Service {
+    fn is_service(&self) -> bool {
+        true
+    }
+
     fn problems(&self) -> Vec<String> {
         let accounts = Vec::from_iter(self.locals.lock().keys().cloned());
         let problem = |account: &String| {
             let error = self.local_inbound_error(account)?;
             Some(format!("channel {account}: {error}"))
         };
-        accounts.iter().filter_map(problem).collect()
+        accounts.iter().filter_map(problem).chain(self.outages()).collect()
     }
 
     fn quotas(&self) -> Vec<Quota> {

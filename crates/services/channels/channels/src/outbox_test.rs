@@ -7,6 +7,7 @@ use channel_adapter::{
     Retry,
 };
 use proto_api::v1::{ErrorReason, OpenRequest, Principal, Refusal, Role};
+use service_kit::endings::Ending;
 use service_kit::{
     DAY_MS, DataSubject, Delivery, Entity as _, HOUR_MS, OutboxMail, OutboxMessage, Purpose,
     Transaction,
@@ -223,6 +224,18 @@ async fn stop_lasts_until_start() {
     node.reply("T1-1", "two").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_and_start_are_listed_for_a_restore() {
+    let node = Fixture::start().await;
+    for (consent, is_opted_out) in [(Consent::Withdrawn, true), (Consent::Given, false)] {
+        node.receive(CHAT, InboundMessage { consent: Some(consent), ..written("ann", "word") })
+            .await;
+        let scan = service_kit::Scan::prefix(Ending::KIND, service_kit::Order::Id, OptOut::KIND);
+        let endings = node.context.store.scan_values::<Ending>(1, scan).await.unwrap();
+        assert_eq!(endings[0].value.is_some(), is_opted_out);
+    }
 }
 
 #[tokio::test(start_paused = true)]

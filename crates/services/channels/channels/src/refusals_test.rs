@@ -172,6 +172,8 @@ async fn wrong_password_is_tried_once_by_each_site_and_then_rarely_by_one() {
     let down = channel(&node).await;
     assert_eq!((down.health(), down.needs_sign_in), (ChannelHealth::Down, true));
     assert_eq!(probes(&node), 4);
+    let problems = node.context.problems.of_services().join("\n");
+    assert!(problems.contains(&format!("channel {MAIL} is down")), "{problems}");
 
     node.world.provider(MAIL, |provider| provider.sign_in_error = None);
     skip(10, 5 * SECOND).await;

@@ -11,6 +11,7 @@ use channel_adapter::{Consent, InboundMessage, Mailbox};
 use proto_api::v1::Refusal;
 use requests::errors::is_transient;
 use requests::validate;
+use service_kit::endings::Ending;
 use service_kit::{Address, Entity as _, Stored, Thread, Timer, Transaction};
 use tokio::time::timeout;
 
@@ -145,14 +146,16 @@ impl Service {
         if consent == Some(Consent::Withdrawn) {
             let wall_ms = self.context.now_ms();
             let mut writes = Transaction::default();
-            writes.put(&OptOut { id, wall_ms, is_block: incoming.is_automatic }).use_reserve();
+            let opt_out = OptOut { id, wall_ms, is_block: incoming.is_automatic };
+            writes.put(&opt_out).outlast_restores(&Ending::with(&opt_out, wall_ms));
             return self.commit(self.cell_of(&sender)?, writes).await.map(drop);
         }
         let is_given = consent == Some(Consent::Given);
         for (cell, opt_out) in self.opt_outs(&sender).await? {
             if is_given || (opt_out.is_block && !incoming.is_automatic) {
                 let mut writes = Transaction::default();
-                writes.delete::<OptOut>(&opt_out.id);
+                let ending = Ending::without::<OptOut>(&opt_out.id, self.context.now_ms());
+                writes.delete::<OptOut>(&opt_out.id).outlast_restores(&ending);
                 self.commit(cell, writes).await?;
             }
         }

@@ -74,7 +74,7 @@ impl Health {
                  runs with the files from `antiphon voice config {site}`"
             )
         };
-        self.problems.set(&topic(&cell, site), problem.map(describe));
+        self.problems.set_for_service(&topic(&cell, site), problem.map(describe));
     }
 
     /// Records the address of an uploaded prompt that an Asterisk could not play, or with `None` that
@@ -86,7 +86,7 @@ impl Health {
                  check that it reaches this address and trusts its certificate"
             )
         };
-        self.problems.set(&topic("prompts", site), failed_url.map(describe));
+        self.problems.set_for_service(&topic("prompts", site), failed_url.map(describe));
     }
 
     /// Ends the reports, after this node has stopped leading the cell or the Asterisk was removed.
@@ -96,7 +96,7 @@ impl Health {
             // It fails only if nothing was reported.
             let _ = gauges.remove_label_values(&[cell.as_str(), site]);
         }
-        self.problems.set(&topic(&cell, site), None);
+        self.problems.set_for_service(&topic(&cell, site), None);
         self.report_prompt(site, None);
     }
 

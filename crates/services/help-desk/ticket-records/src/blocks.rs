@@ -2,14 +2,25 @@
 
 use proto_api::v1::Principal;
 use service_kit::block_list::BLOCK_KIND;
+use service_kit::endings::Ending;
 
 use crate::stored::{BlockRecord, BlockSweep};
-use crate::v1::Block;
+use crate::v1::{Block, BlockKind};
 
 impl BlockRecord {
     /// Returns the entry as staff see it.
     pub fn block(&self) -> Block {
         self.block.clone().unwrap_or_default()
+    }
+
+    /// Returns the ending that adds the entry again after a restore. It blocks by its ID, so it can do
+    /// without a customer's address.
+    pub fn to_ending(&self, now_ms: u64) -> Ending {
+        let mut block = self.block();
+        if block.kind() != BlockKind::Domain {
+            block.value.clear();
+        }
+        Ending::with(&Self { block: Some(block), value_cell: 0, ..self.clone() }, now_ms)
     }
 }
 

@@ -94,20 +94,38 @@ fn replace(html: &str, ranges: Vec<Range<usize>>) -> String {
     masked + &html[copied..]
 }
 
-fn mask_attributes(tag: &str, secrets: &Secrets, masked: &mut String) {
+/// Splits a tag at its quotes. A part comes with true if it is the value of a text attribute.
+fn tag_parts(tag: &str) -> impl Iterator<Item = (&str, bool)> {
     let mut before = "";
-    for (position, part) in tag.split('"').enumerate() {
+    tag.split('"').enumerate().map(move |(position, part)| {
+        let is_text =
+            position % 2 == 1 && TEXT_ATTRIBUTES.iter().any(|name| before.ends_with(name));
+        before = part;
+        (part, is_text)
+    })
+}
+
+/// Returns all that [`mask`] searches: the visible text, and then each link and caption after a mark.
+pub(crate) fn text(html: &str) -> String {
+    let mut text = String::from_iter(visible(html).map(|(_, character)| character));
+    let tags = pieces(html).filter(|(_, piece)| piece.starts_with('<'));
+    for (value, _) in tags.flat_map(|(_, tag)| tag_parts(tag)).filter(|(_, is_text)| *is_text) {
+        text.push_str(MARK);
+        text.extend(unescaped(value, 0, true).map(|(_, character)| character));
+    }
+    text
+}
+
+fn mask_attributes(tag: &str, secrets: &Secrets, masked: &mut String) {
+    for (position, (part, is_text)) in tag_parts(tag).enumerate() {
         if position > 0 {
             masked.push('"');
         }
-        let is_text =
-            position % 2 == 1 && TEXT_ATTRIBUTES.iter().any(|name| before.ends_with(name));
         if is_text {
             masked.push_str(&replace(part, secrets.find(unescaped(part, 0, true))));
         } else {
             masked.push_str(part);
         }
-        before = part;
     }
 }
 

@@ -31,6 +31,7 @@ use ticket_records::stored::{EntryRecord, RedactionJob, TicketRecord};
 use tokio::time::{sleep, timeout};
 
 use crate::request::may_redact;
+use crate::restored;
 use crate::timeline::{Rewrite, Visited};
 
 const RETRY: RetryPolicy = RetryPolicy::growing(1_000, MINUTE_MS);
@@ -179,6 +180,12 @@ impl Redactor {
         else {
             return Ok(());
         };
+        if job.needs_purge {
+            let mut writes = Transaction::default();
+            writes.outlast_restores(&restored::of_deletion(job, &note));
+            self.0.store.commit(cell, writes).await?;
+        }
+
         let nothing = Redaction::default();
         for visited in self.rewrite_tickets(job, &nothing, Some(&note)).await? {
             // The outbox may still use a body that a redaction has replaced. That job releases it.
@@ -230,7 +237,8 @@ impl Redactor {
             }
             let is_hidden = hidden.contains(&id);
             let only = is_hidden.then_some(&seen);
-            let rewrite = Rewrite { context: &self.0, cell, ticket_id: &id, redaction, note, only };
+            let rewrite =
+                Rewrite { context: &self.0, cell, ticket_id: &id, job, redaction, note, only };
             let Some(mut visited) = Box::pin(until_uncontended(&rewrite)).await? else {
                 continue;
             };
@@ -294,6 +302,7 @@ impl Redactor {
                 context: &self.0,
                 cell,
                 ticket_id: &id,
+                job: &RedactionJob::default(),
                 redaction: &nothing,
                 note: None,
                 only: Some(&no_entries),

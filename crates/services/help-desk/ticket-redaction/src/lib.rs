@@ -8,6 +8,7 @@
 //!   for a purge.
 //! - `timeline` rewrites the records of one ticket, with the pure rules in `fields`.
 //! - `html` removes a secret from a mail's body, and `original` replaces its original.
+//! - `restored` repeats a job after the restore of an earlier backup.
 //!
 //! Invariant: only the job's record holds the secret, and it drops it before it asks for the purge.
 
@@ -16,6 +17,7 @@ mod html;
 mod job;
 mod original;
 pub mod request;
+mod restored;
 mod timeline;
 
 use std::sync::Arc;
@@ -27,5 +29,7 @@ pub use job::{await_completion, has_hidden_tickets};
 /// Adds the timer of `RedactionJob` to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [files, kept_files, file_keepers]);
-    registry.timers.push(Arc::new(job::Redactor(context.clone())));
+    let redactor = Arc::new(job::Redactor(context.clone()));
+    context.repeats_endings(restored::KIND, &redactor);
+    registry.timers.push(redactor);
 }

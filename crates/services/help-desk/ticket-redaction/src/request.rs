@@ -15,10 +15,10 @@ pub fn job_id(caller: &Principal, request_id: &str) -> String {
     hash(&[&caller.label(), request_id])
 }
 
-fn new_job(id: &str, content: &EntryRecord, now_ms: u64) -> RedactionJob {
+pub(crate) fn new_job(id: &str, ticket_id: &str, now_ms: u64) -> RedactionJob {
     RedactionJob {
         id: id.to_owned(),
-        ticket_id: content.ticket_id.clone(),
+        ticket_id: ticket_id.to_owned(),
         created_wall_ms: now_ms,
         due_wall_ms: 1,
         ..RedactionJob::default()
@@ -61,7 +61,8 @@ pub async fn redaction(
     }
     let is_empty = request.texts.is_empty() && request.attachment_ids.is_empty();
     require(!is_empty, "texts", "or attachment_ids is required")?;
-    let mut job = new_job(&job_id(caller, &request.request_id), content, context.now_ms());
+    let mut job =
+        new_job(&job_id(caller, &request.request_id), &content.ticket_id, context.now_ms());
     job.limited_caller = (!sees_everything(caller)).then(|| caller.clone());
     for id in &request.attachment_ids {
         let file = entry.attachments.iter().find(|file| file.id == *id);
@@ -109,11 +110,22 @@ pub fn change_note(
         Some(text) => requests::validate::text_or_empty(text).map(drop)?,
         None => {}
     }
+    Ok(replace_note(&job_id(caller, request_id), content, text, now_ms))
+}
+
+/// Like [`change_note`], without its checks.
+pub(crate) fn replace_note(
+    job_id: &str,
+    content: &mut EntryRecord,
+    text: Option<&str>,
+    now_ms: u64,
+) -> RedactionJob {
+    let entry = content.entry();
     let job = RedactionJob {
         note_sequence: entry.sequence,
         former_note: entry.text.clone(),
         needs_purge: text.is_none(),
-        ..new_job(&job_id(caller, request_id), content, now_ms)
+        ..new_job(job_id, &content.ticket_id, now_ms)
     };
     let latest = TicketEntry {
         text: text.unwrap_or_default().to_owned(),
@@ -122,5 +134,5 @@ pub fn change_note(
         ..TicketEntry::default()
     };
     fields::update_note(content, &latest);
-    Ok(job)
+    job
 }

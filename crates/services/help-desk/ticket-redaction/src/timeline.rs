@@ -15,10 +15,10 @@ use service_kit::{
     Address, Entity as _, Redaction, ServiceContext, Stored, Transaction, contended,
 };
 use ticket_records::entities::parts;
-use ticket_records::stored::{DraftRecord, EntryRecord, Notification, TicketRecord};
+use ticket_records::stored::{DraftRecord, EntryRecord, Notification, RedactionJob, TicketRecord};
 
 use crate::fields::Origin;
-use crate::{fields, html, original};
+use crate::{fields, html, original, restored};
 
 const BODY_NAME: &str = "message.html";
 const ORIGINAL_NAME: &str = "message.eml";
@@ -112,6 +112,7 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) context: &'a ServiceContext,
     pub(crate) cell: u32,
     pub(crate) ticket_id: &'a str,
+    pub(crate) job: &'a RedactionJob,
     pub(crate) redaction: &'a Redaction,
     /// The latest version of a note that has changed.
     pub(crate) note: Option<&'a EntryRecord>,
@@ -181,21 +182,24 @@ impl Rewrite<'_> {
         content: &mut EntryRecord,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let before = content.entry().clone();
+        let before = content.clone();
         fields::redact_entry(content, self.redaction);
-        let mut body = read_body(self.context, owner, content).await?;
-        let mut has_new_body = false;
-        if !body.is_empty() {
+        let compute = &self.context.env.compute;
+        let mut former_body = read_body(self.context, owner, content).await?;
+        let mut body = String::new();
+        if !former_body.is_empty() {
             let secrets = self.redaction.secrets.clone();
-            let mask = move || {
-                let masked = html::mask(&body, &secrets);
-                (masked != body, masked)
-            };
-            (has_new_body, body) = self.context.env.compute.run(mask).await;
+            let mask = move || (html::mask(&former_body, &secrets), former_body);
+            (body, former_body) = compute.run(mask).await;
         }
-        if !has_new_body && *content.entry() == before {
+        let has_new_body = body != former_body;
+        if !has_new_body && content.entry() == before.entry() {
             return Ok(());
         }
+
+        let (job, redaction) = (self.job.clone(), self.redaction.clone());
+        let locate = move || restored::of_redaction(&job, &redaction, &before, &former_body);
+        writes.outlast_restores(&compute.run(locate).await);
         content.entry_mut().redactions += 1;
         let Some(mut parts) = content.mail.clone() else {
             return Ok(());

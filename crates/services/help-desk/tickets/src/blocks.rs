@@ -13,6 +13,7 @@ use requests::{normalize, validate};
 use service_kit::block_list::{
     BLOCK_KIND, Blocked, is_blockable_email, names_of, parse_domain, parse_network, phone_digits,
 };
+use service_kit::endings::Ending;
 use service_kit::{
     Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan, Transaction,
     is_unlimited, not_allowed, principal, require,
@@ -80,6 +81,10 @@ impl Service {
         let mut writes = Transaction::default();
         for block in self.blocks_of(identity).await? {
             writes.delete::<BlockRecord>(&block.id).delete::<BlockSweep>(&block.id);
+            writes.outlast_restores(&Ending::without::<BlockRecord>(
+                &block.id,
+                self.context.now_ms(),
+            ));
         }
         if !writes.is_empty() {
             self.context.store.commit(CONTROL_GROUP, writes).await?;
@@ -241,6 +246,7 @@ async fn add(
         }
         let record = service.new_block(block.clone(), request.duration_ms, caller);
         let mut writes = Transaction::default();
+        writes.outlast_restores(&record.to_ending(service.context.now_ms()));
         writes.put(&service.store_value(record).await?);
         writes.audit_detail("block", id.clone()).use_reserve();
         if request.clean_up {
@@ -295,7 +301,8 @@ async fn remove(
     let rule = || async {
         let found = store.existing::<BlockRecord>(CONTROL_GROUP, id).await?;
         let mut writes = Transaction::default();
-        writes.require_unchanged(&found).delete::<BlockRecord>(id).use_reserve();
+        writes.require_unchanged(&found).delete::<BlockRecord>(id);
+        writes.outlast_restores(&Ending::without::<BlockRecord>(id, service.context.now_ms()));
         if request.restore {
             writes.put(&BlockSweep::restoring(id, caller, service.context.now_ms()));
         }

@@ -9,6 +9,7 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
 use service_kit::block_list::{Blocked, phone_digits, visitor_network};
+use service_kit::endings::Ending;
 use service_kit::{
     Address, CELL_WAIT, CONTROL_GROUP, CustomerAccess, DAY_MS, Entity as _, Order, Scan,
     Transaction, not_allowed, principal,
@@ -160,7 +161,9 @@ impl Service {
                 entry.expires_wall_ms = entry.expires_wall_ms.max(now_ms + duration_ms);
             }
             let mut writes = Transaction::default();
-            writes.create_or_update(read.as_ref(), &record).use_reserve();
+            writes
+                .create_or_update(read.as_ref(), &record)
+                .outlast_restores(&record.to_ending(now_ms));
             writes.audit_detail("block", block.id.clone());
             if request.clean_up {
                 writes.put(&BlockSweep::marking(&block.id, caller, now_ms));
@@ -260,7 +263,8 @@ impl Service {
         let caller = principal(call)?;
         let rule = || async {
             let mut writes = Transaction::default();
-            writes.delete::<BlockRecord>(block_id).use_reserve();
+            let ending = Ending::without::<BlockRecord>(block_id, self.context.now_ms());
+            writes.delete::<BlockRecord>(block_id).outlast_restores(&ending);
             writes.put(&BlockSweep::restoring(block_id, caller, self.context.now_ms()));
             writes.audit_detail("block", block_id.to_owned());
             Ok((writes, ()))

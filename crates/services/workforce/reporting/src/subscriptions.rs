@@ -10,6 +10,7 @@ use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{field_invalid, internal, is_permanent, not_found, permission_denied};
+use service_kit::endings::Ending;
 use service_kit::{
     Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage,
     Purpose, RetryPolicy, Scan, Stored, Timer, Transaction, is_unlimited, not_allowed, principal,
@@ -322,6 +323,7 @@ async fn delete(
         let read = read.ok_or_else(|| not_found(Subscription::KIND, name))?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&read).delete::<Subscription>(name);
+        writes.outlast_restores(&Ending::without::<Subscription>(name, service.context.now_ms()));
         Ok((writes, v1::DeleteReportSubscriptionResponse {}))
     };
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await

@@ -300,7 +300,7 @@ async fn export_fails_while_its_volume_is_unmounted() {
 #[tokio::test(start_paused = true)]
 async fn restored_cluster_exports_nothing_until_it_is_resumed() {
     let node = Fixture::new();
-    let pause = OutboundPause { backup_id: "earlier".to_owned() };
+    let pause = OutboundPause { backup_id: "earlier".to_owned(), ..OutboundPause::default() };
     node.commit_to(CONTROL_GROUP, Transaction::default().put(&pause)).await;
     node.lead();
     node.configure_export().await.unwrap();

@@ -1,5 +1,6 @@
 //! Tests of the lists of erasures.
 
+use service_kit::endings::{Ending, RestoredEndings};
 use service_kit::erasures::{RestoredErasures, Tombstone, Unlisted};
 
 use super::*;
@@ -16,7 +17,7 @@ async fn erase_after_a_move(node: &Fixture) -> Vec<Tombstone> {
     node.context.store.commit(1, writes).await.unwrap();
     node.list().await;
     // The sources do not include the new destination.
-    node.read(node.key()).await.unwrap().later_erasures().await.unwrap()
+    node.read(node.key()).await.unwrap().ended_later().await.unwrap().tombstones
 }
 
 #[tokio::test(start_paused = true)]
@@ -56,4 +57,40 @@ async fn restored_cluster_is_not_resumed_before_its_erasures_are_applied() {
     applied.delete::<RestoredErasures>("backup/0");
     node.context.store.commit(CONTROL_GROUP, applied).await.unwrap();
     resume().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cell_repeats_the_latest_ending_of_each_record_before_it_is_resumed() {
+    // A tombstone stands for any record that an ending writes, such as an opt-out.
+    let record = |id: &str| Tombstone { erased_wall_ms: 1, id: id.to_owned() };
+    let node = Fixture::with(settings()).await;
+    node.back_up().await;
+    let now_ms = node.context.now_ms();
+    for ending in [
+        Ending::with(&record("stopped"), now_ms),
+        Ending::with(&record("started"), now_ms),
+        Ending::without::<Tombstone>("started", now_ms + 1),
+    ] {
+        let mut writes = Transaction::default();
+        writes.outlast_restores(&ending);
+        node.context.store.commit(2, writes).await.unwrap();
+    }
+    node.list().await;
+    let endings = node.read(node.key()).await.unwrap().ended_later().await.unwrap().endings;
+
+    let restored = Fixture::new();
+    let store = &restored.context.store;
+    let (mut in_cell, mut in_control) = (Transaction::default(), Transaction::default());
+    in_cell.put(&record("started"));
+    in_control.put(&RestoredEndings { id: "cells/0".to_owned(), endings });
+    store.commit(2, in_cell).await.unwrap();
+    store.commit(CONTROL_GROUP, in_control).await.unwrap();
+    let resume = || restored.call(v1::ResumeOutboundRequest { request_id: restored.id() });
+    assert_eq!(resume().await.err(), Some(ErrorReason::Conflict));
+
+    restored.lead();
+    restored.list().await;
+    resume().await.unwrap();
+    assert!(store.get::<Tombstone>(2, "stopped").await.unwrap().is_some());
+    assert!(store.get::<Tombstone>(2, "started").await.unwrap().is_none());
 }

@@ -13,6 +13,7 @@ use ics::components::Property;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
+use service_kit::endings::Ending;
 use service_kit::token::TokenPurpose;
 use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, token};
 use tokio::sync::Semaphore;
@@ -297,6 +298,8 @@ async fn set_feed(
         } else {
             writes.delete::<CalendarFeed>(&caller.name);
         }
+        // Either way, the previous link has ended.
+        writes.outlast_restores(&Ending::without::<CalendarFeed>(&caller.name, context.now_ms()));
         Ok((writes, ()))
     };
     let store = &context.store;
