@@ -31,12 +31,17 @@ pub enum DataClass {
     Reports = 5,
     /// Audit entries.
     Audit = 6,
+    /// Reviews, training, incidents and schedules, which have the period of [`Self::Reports`]. A node
+    /// of 0.3.0 does not know this class, and so deletes none of it.
+    Operations = 7,
 }
 
 impl DataClass {
-    /// Every class.
+    /// Every class that has a setting of its own.
     pub const ALL: [Self; 5] =
         [Self::Tickets, Self::Profiles, Self::Files, Self::Reports, Self::Audit];
+    /// The values of `expires_at_ms` that are times, and belong to no class.
+    pub const FIXED_EXPIRIES: Range<u64> = 1..1 << CLASS_SHIFT;
 
     /// Returns the `expires_at_ms` of a record whose period starts at `start_wall_ms`. A later start
     /// gives a greater value.
@@ -72,6 +77,14 @@ pub struct Retention {
     /// the default.
     #[prost(uint32, tag = "7")]
     pub purge_hours: u32,
+    /// True once an admin has shortened `report_days` while it covered [`DataClass::Operations`].
+    /// Until then, no such record is deleted earlier than release 0.3.0 would have deleted it.
+    #[prost(bool, tag = "8")]
+    pub overrides_former_periods: bool,
+    /// The time before which earlier values of `report_days` have deleted the history, in Unix
+    /// milliseconds.
+    #[prost(uint64, tag = "9")]
+    pub reports_deleted_before_wall_ms: u64,
 }
 
 impl Retention {
@@ -79,12 +92,6 @@ impl Retention {
     pub const RECORD_KIND: &'static str = "retention_settings";
     /// The ID of the record.
     pub const ID: &'static str = "cluster";
-
-    /// Returns the periods that apply until some are stored. Only the audit log has one, because
-    /// the control group holds its part of it in memory.
-    pub fn initial() -> Self {
-        Self { audit_days: 365, ..Self::default() }
-    }
 
     /// Returns the deadline for purging an erased customer's bytes, in hours.
     pub fn purge_deadline_hours(&self) -> u32 {
@@ -103,7 +110,7 @@ impl Retention {
     pub fn from_result(result: &QueryResult) -> Self {
         match result.records.first() {
             Some(record) => Self::decode(&*record.value).unwrap_or_default(),
-            None => Self::initial(),
+            None => Self::default(),
         }
     }
 
@@ -118,18 +125,41 @@ impl Retention {
             DataClass::Tickets => self.ticket_days,
             DataClass::Profiles => self.profile_days,
             DataClass::Files => self.file_days,
-            DataClass::Reports => self.report_days,
+            DataClass::Reports | DataClass::Operations => self.report_days,
             DataClass::Audit => self.audit_days,
         };
         (days != 0).then_some(days)
     }
 
-    /// Returns the values of `expires_at_ms` whose period has ended at `now_ms`, by class.
-    pub fn expired(&self, now_ms: u64) -> Vec<Range<u64>> {
+    /// Returns the time from which the history of reports is whole, in Unix milliseconds.
+    pub fn reports_start_ms(&self, now_ms: u64) -> u64 {
+        let period_ms = self.days(DataClass::Reports).map(|days| u64::from(days) * DAY_MS);
+        let start_ms = period_ms.map_or(0, |period_ms| now_ms.saturating_sub(period_ms));
+        start_ms.max(self.reports_deleted_before_wall_ms)
+    }
+
+    /// Returns these periods with what they must remember of those that they replace at `now_ms`.
+    pub fn replacing(self, before: &Self, now_ms: u64) -> Self {
+        let length = |periods: &Self| periods.days(DataClass::Reports).unwrap_or(u32::MAX);
+        let is_shorter = length(&self) < length(before);
+        Self {
+            overrides_former_periods: before.overrides_former_periods || is_shorter,
+            reports_deleted_before_wall_ms: before.reports_start_ms(now_ms),
+            ..self
+        }
+    }
+
+    /// Returns the values of `expires_at_ms` whose period has ended at `now_ms`, by class, for a kind
+    /// that release 0.3.0 kept for `former_days`.
+    pub fn expired(&self, now_ms: u64, former_days: u32) -> Vec<Range<u64>> {
         let ended = |class: DataClass| {
-            let start_ms = now_ms.checked_sub(u64::from(self.days(class)?) * DAY_MS)?;
+            let mut days = self.days(class)?;
+            if class == DataClass::Operations && !self.overrides_former_periods {
+                days = days.max(former_days);
+            }
+            let start_ms = now_ms.checked_sub(u64::from(days) * DAY_MS)?;
             Some(class.expiry(0)..class.expiry(start_ms) + 1)
         };
-        DataClass::ALL.into_iter().filter_map(ended).collect()
+        DataClass::ALL.into_iter().chain([DataClass::Operations]).filter_map(ended).collect()
     }
 }

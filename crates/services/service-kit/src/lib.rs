@@ -36,6 +36,7 @@ pub mod erasures;
 mod failures;
 mod fence;
 mod first_name;
+mod former_periods;
 mod given_addresses;
 mod idle;
 pub mod kinds;

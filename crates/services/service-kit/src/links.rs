@@ -131,6 +131,8 @@ pub struct Links {
     pub sample_surveys: Hook<dyn SampleSurveys>,
     /// The tables of the scheduled data export, which `backup` writes.
     pub export_tables: Arc<parking_lot::Mutex<Vec<crate::ExportTable>>>,
+    /// Every kind of record that had a fixed period. See `ServiceContext::follows_reports`.
+    pub former_periods: Arc<parking_lot::Mutex<Vec<crate::former_periods::FormerPeriod>>>,
     /// Every service whose records `search` indexes.
     pub search_sources: Arc<parking_lot::Mutex<Vec<Weak<dyn SearchSource>>>>,
     /// Every service that stores something about customers, apart from `customers` itself.

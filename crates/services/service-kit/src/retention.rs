@@ -11,7 +11,7 @@ use requests::retention::Retention;
 use tokio::time::{sleep, timeout};
 
 use crate::deletion_log::DeletionLog;
-use crate::{ServiceContext, Settings, Snapshot, Timer, Transaction};
+use crate::{ServiceContext, Settings, Snapshot, Timer, Transaction, not_allowed};
 
 /// How often a leader looks for expired records.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,13 +30,27 @@ impl Settings for Retention {
     fn scope(&self) -> &str {
         Self::ID
     }
-
-    fn defaults() -> Self {
-        Self::initial()
-    }
 }
 
 crate::record_kind!(Retention);
+
+impl ServiceContext {
+    /// Checks that figures from `start_wall_ms` on can be computed, because none of their history has
+    /// been deleted.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the period of reports has ended for a part of it.
+    pub fn require_history_from(&self, start_wall_ms: u64) -> Result<(), Refusal> {
+        let periods = Retention::from_replica(&self.store.local_control().0);
+        if start_wall_ms < periods.reports_start_ms(self.now_ms()) {
+            return Err(not_allowed(
+                "the figures would be wrong, because the retention period of reports has deleted \
+                 a part of their history; choose a later period",
+            ));
+        }
+        Ok(())
+    }
+}
 
 /// Enforces the retention periods in a group that this node leads.
 pub(crate) struct Enforcer<'a> {
@@ -68,14 +82,16 @@ impl Enforcer<'_> {
     /// Returns one batch for each kind that has expired records, going by the local settings.
     async fn candidates(&self) -> Result<Vec<Vec<Arc<Record>>>, Refusal> {
         let store = &self.context.store;
-        let ended =
-            Retention::from_replica(&store.local_control().0).expired(self.context.now_ms());
-        if ended.is_empty() || !self.context.env.clock.may_delete() {
+        let periods = Retention::from_replica(&store.local_control().0);
+        let now_ms = self.context.now_ms();
+        if periods.expired(now_ms, 0).is_empty() || !self.context.env.clock.may_delete() {
             return Ok(Vec::new());
         }
+        let context = self.context.clone();
         let select = move |records: &Snapshot| {
             let mut batches = Vec::new();
             for kind in records.0.kinds() {
+                let ended = periods.expired(now_ms, context.former_days(kind));
                 let expired =
                     ended.iter().flat_map(|range| records.0.expiring(kind, range.clone()));
                 let batch = Vec::from_iter(expired.take(BATCH_MAX));
@@ -97,7 +113,8 @@ impl Enforcer<'_> {
     ) -> Result<usize, Refusal> {
         let store = &self.context.store;
         let confirmed = store.settings::<Retention>(Retention::ID).await?.value;
-        let ended = confirmed.expired(self.context.now_ms());
+        let former_days = batch.first().map(|first| self.context.former_days(first.key.kind()));
+        let ended = confirmed.expired(self.context.now_ms(), former_days.unwrap_or(0));
         batch.retain(|record| ended.iter().any(|range| range.contains(&record.expires_at_ms)));
         let Some(first) = batch.first().filter(|_| self.context.env.clock.may_delete()) else {
             return Ok(0);

@@ -29,7 +29,7 @@ use crate::resident_text::OrphanSweeper;
 use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
-use crate::{ServiceContext, Span};
+use crate::{ServiceContext, Span, former_periods};
 
 /// The shortest time between two looks for new events and due timers. This batches the work, so that
 /// a busy cell writes a few extra log entries per second and not one per event.
@@ -386,6 +386,7 @@ impl Runner {
         let mut loops: Vec<BoxFuture<'_, ()>> = vec![
             Box::pin(self.run_maintenance(group, &*replica)),
             Box::pin(retention.run()),
+            Box::pin(former_periods::convert_all(&self.context, group, &*replica)),
             Box::pin(idle.watch(&*replica, &*self.context.env.clock, POLL_INTERVAL)),
         ];
         for worker in &self.workers {
@@ -647,14 +648,24 @@ impl Runner {
 
     fn maintenance(&self, group: u32, records: &Snapshot) -> Transaction {
         let mut maintenance = Transaction::default();
-        let txn = &mut maintenance.txn;
         let clock = &self.context.env.clock;
         let expired = records.0.kinds().flat_map(|kind| records.0.expired(kind, clock.now_ms()));
         let count = if clock.may_delete() { BATCH_MAX / 2 } else { 0 };
         for record in expired.take(count) {
-            txn.preconditions.push(Precondition::Revision(record.key.clone(), record.revision));
-            txn.deletes.push(record.key.clone());
+            if let Some(conversion) = self.context.conversion(&record) {
+                // It can add a few bytes, and must not stop the deletions in a full store.
+                maintenance.use_reserve().append(conversion);
+                if maintenance.bytes() > former_periods::BATCH_BYTES {
+                    break;
+                }
+                continue;
+            }
+            let unchanged = Precondition::Revision(record.key.clone(), record.revision);
+            maintenance.txn.preconditions.push(unchanged);
+            maintenance.txn.deletes.push(record.key.clone());
         }
+
+        let txn = &mut maintenance.txn;
         let feed = records.0.feed_range();
         let cursor = |worker: &Arc<dyn Worker>| records.get::<Cursor>(worker.name()).ok().flatten();
         let cursors = self

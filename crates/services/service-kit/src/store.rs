@@ -264,7 +264,10 @@ impl Store {
     pub fn quota_advice(&self, group: u32) -> &'static str {
         let configured_bytes = u64::from(self.config.borrow().records.cell_quota_mib) << 20;
         match group {
-            CONTROL_GROUP => "at 100%, new data is refused; raise records.control_quota_mib",
+            CONTROL_GROUP => {
+                "at 100%, new data is refused; raise records.control_quota_mib, or shorten the \
+                 retention of reports, which covers past schedules"
+            }
             _ if configured_bytes > 0 && self.quota_bytes(group) == configured_bytes => {
                 "at 100%, new data is refused; raise records.cell_quota_mib"
             }

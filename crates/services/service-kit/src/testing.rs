@@ -32,7 +32,8 @@ use crate::{ApiClient, ClusterView, ServiceContext, StaffDirectory, StaffUser, S
 
 #[cfg(any(test, debug_assertions))]
 pub use hooks::{
-    MemoryAuditLog, WithoutAccount, fill, leave_room_for_staff_only, second_node, set_retention,
+    MemoryAuditLog, WithoutAccount, fill, leave_room_for_staff_only, put_with_former_period,
+    second_node, set_retention,
 };
 #[cfg(any(test, debug_assertions))]
 pub use links::{Enqueued, MemoryChannels, MemoryTickets, TicketState};

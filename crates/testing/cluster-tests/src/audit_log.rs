@@ -203,10 +203,11 @@ async fn retention_change_is_recorded_with_the_old_and_new_periods() {
     let env = memory::env(367);
     let dev = formed(&env, false).await;
     let client = client_of(&env, &dev.api_addresses());
-    let settings = Some(RetentionSettings { ticket_days: 30, ..Default::default() });
+    let settings =
+        Some(RetentionSettings { ticket_days: 30, audit_days: 365, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
     let entry = entries(&client, "SetRetentionSettings").await.remove(0);
     let details = entry.details.iter().map(|detail| format!("{}={}", detail.name, detail.value));
-    assert_eq!(Vec::from_iter(details), ["tickets=forever->30d", "audit=365d->forever"]);
+    assert_eq!(Vec::from_iter(details), ["tickets=forever->30d", "audit=forever->365d"]);
     dev.shutdown().await;
 }

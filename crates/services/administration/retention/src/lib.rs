@@ -27,7 +27,7 @@ service_kit::include_messages!("antiphon.retention");
 
 service_kit::declare_handlers!(|service: &Service, request, call| {
     v1::GetRetentionSettingsRequest => get(&service.context.store).await,
-    v1::SetRetentionSettingsRequest => set(&service.context.store, request, call).await,
+    v1::SetRetentionSettingsRequest => set(&service.context, request, call).await,
     v1::StartPurgeRequest => service.start_purge(request, call).await,
     v1::GetPurgeStatusRequest => service.status().await,
 });
@@ -60,10 +60,11 @@ async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal>
 }
 
 async fn set(
-    store: &Store,
+    context: &ServiceContext,
     request: &v1::SetRetentionSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetRetentionSettingsResponse, Refusal> {
+    let store = &context.store;
     let periods = request.settings.as_ref().map_or_else(Retention::default, |given| Retention {
         ticket_days: given.ticket_days,
         profile_days: given.profile_days,
@@ -71,10 +72,12 @@ async fn set(
         report_days: given.report_days,
         audit_days: given.audit_days,
         purge_hours: given.purge_hours,
+        ..Retention::default()
     });
     let rule = || async {
         let before = store.settings::<Retention>(Retention::ID).await?;
         check_revision(Retention::RECORD_KIND, before.revision, request.revision)?;
+        let periods = periods.clone().replacing(&before.value, context.now_ms());
         let mut writes = store.replace(&periods, request.revision).await?;
         for class in DataClass::ALL {
             let old = before.value.days(class);
@@ -101,7 +104,7 @@ fn class_name(class: DataClass) -> &'static str {
         DataClass::Tickets => "tickets",
         DataClass::Profiles => "profiles",
         DataClass::Files => "files",
-        DataClass::Reports => "reports",
+        DataClass::Reports | DataClass::Operations => "reports",
         DataClass::Audit => "audit",
     }
 }
@@ -134,7 +137,7 @@ mod tests {
             }),
             revision: 0,
         };
-        set(store, &request, &testing::admin_call(&request)).await.unwrap();
+        set(&context, &request, &testing::admin_call(&request)).await.unwrap();
         assert_eq!(get(store).await.unwrap().settings, request.settings);
     }
 }

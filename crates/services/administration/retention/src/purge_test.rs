@@ -164,7 +164,7 @@ async fn purge_that_keeps_failing_is_a_problem_long_before_its_deadline() {
 #[test]
 fn purge_starts_after_half_of_the_deadline() {
     let purges = Purges { waiting_since_wall_ms: 1, ..Purges::default() };
-    let retention = Retention::initial();
+    let retention = Retention::default();
     assert!(!model::should_start(&purges, &retention, 12 * HOUR_MS));
     assert!(model::should_start(&purges, &retention, 12 * HOUR_MS + 1));
 }

@@ -122,6 +122,8 @@ pub struct StatusPeriod {
     pub agent: String,
     /// The period, clipped to the requested range and to the present.
     pub wall_ms: Range<u64>,
+    /// The agent's site on that day. May be empty.
+    pub site: String,
     /// True if the agent was ready, and false if they were signed in but not ready.
     pub is_ready: bool,
 }

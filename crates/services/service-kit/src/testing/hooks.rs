@@ -196,6 +196,22 @@ pub async fn leave_room_for_staff_only(store: &Store, cell: u32) {
     store.commit(requests::CONTROL_GROUP, writes).await.expect("the control group has a quorum");
 }
 
+/// Stores an entity whose record `edit` gives the times and the keys that release 0.3.0 did.
+///
+/// # Panics
+/// Panics if the group has no quorum.
+pub async fn put_with_former_period<E: crate::Entity>(
+    store: &Store,
+    group: u32,
+    entity: &E,
+    edit: impl FnOnce(&mut records::Record),
+) {
+    let mut writes = crate::Transaction::default();
+    writes.put(entity);
+    edit(&mut writes.txn.puts[0]);
+    assert!(store.commit(group, writes).await.is_ok());
+}
+
 /// Replaces the retention periods.
 ///
 /// # Panics

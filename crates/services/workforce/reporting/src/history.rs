@@ -236,6 +236,7 @@ impl History for Reporting {
             let start_ms = row.position.max(last.map_or(0, |period| period.wall_ms.end));
             periods.extend((start_ms < end_ms).then(|| StatusPeriod {
                 agent: row.key.clone(),
+                site: row.names.first().cloned().unwrap_or_default(),
                 wall_ms: start_ms..end_ms,
                 is_ready: is_ready != 0,
             }));

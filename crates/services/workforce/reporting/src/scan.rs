@@ -515,7 +515,8 @@ impl CellScan {
             found.is_too_large |= found.rows.len() == STATUS_ROWS_MAX;
             if !found.is_too_large {
                 let numbers = [period.end, (presence == Presence::Ready).into()];
-                (found.rows).push(Row::new(period.start, &day.agent, &numbers));
+                let names = vec![day.site.clone()];
+                found.rows.push(Row { names, ..Row::new(period.start, &day.agent, &numbers) });
             }
         })?;
         Ok(found)

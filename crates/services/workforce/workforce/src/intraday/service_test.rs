@@ -85,6 +85,7 @@ fn statuses(missing_sites: &[&str]) -> HistoryRows<StatusPeriod> {
     let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
     let rows = times.windows(2).enumerate().map(|(index, pair)| StatusPeriod {
         agent: "ann".to_owned(),
+        site: "fra".to_owned(),
         wall_ms: pair[0]..pair[1],
         is_ready: index % 2 == 0,
     });
