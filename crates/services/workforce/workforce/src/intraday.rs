@@ -31,7 +31,7 @@ use requests::errors::{field_invalid, permission_denied};
 use service_kit::{HOUR_MS, Registry, Schedules, TrainingCopies, is_unlimited};
 use types::routing_config::AgentProfile;
 
-use crate::setup::Setup;
+use crate::setup::{Setup, describe};
 use crate::{Workforce, v1};
 
 /// Adds the calendar feeds and the [`Schedules`] and [`TrainingCopies`] hooks to a node.
@@ -76,15 +76,21 @@ impl Setup {
         self.profile(agent).map(|_| agent)
     }
 
+    /// Checks that a request names a site of the cluster, or none.
+    fn check_site(&self, site: &str) -> Result<(), Refusal> {
+        if !site.is_empty() && !self.config.sites.keys().any(|id| id.as_str() == site) {
+            return Err(field_invalid("site", "is not a site of this cluster"));
+        }
+        Ok(())
+    }
+
     /// Returns the caller's own agent and those that they supervise, at one site or at all.
     fn visible<'a>(
         &'a self,
         caller: &Principal,
         site: &str,
     ) -> Result<Vec<(&'a str, &'a AgentProfile)>, Refusal> {
-        if !site.is_empty() && !self.config.sites.keys().any(|id| id.as_str() == site) {
-            return Err(field_invalid("site", "is not a site of this cluster"));
-        }
+        self.check_site(site)?;
         let agents = self.config.agents.iter().map(|(id, profile)| (id.as_str(), profile));
         let visible = agents.filter(|(id, profile)| {
             (site.is_empty() || profile.site.as_str() == site)
@@ -95,13 +101,11 @@ impl Setup {
 
     /// Describes an agent, who may have been removed from the routing configuration.
     fn describe(&self, agent: &str) -> v1::ScheduledAgent {
-        let profile = self.profile(agent).ok();
-        let zone = profile.map(|profile| self.zone(&profile.site));
-        v1::ScheduledAgent {
+        describe(&self.config, agent).unwrap_or_else(|| v1::ScheduledAgent {
             id: agent.to_owned(),
-            display_name: profile.map_or(agent, |profile| &profile.display_name).to_owned(),
-            site: profile.map(|profile| profile.site.to_string()).unwrap_or_default(),
-            time_zone: zone.as_ref().and_then(|zone| zone.iana_name()).unwrap_or("UTC").to_owned(),
-        }
+            display_name: agent.to_owned(),
+            site: String::new(),
+            time_zone: "UTC".to_owned(),
+        })
     }
 }

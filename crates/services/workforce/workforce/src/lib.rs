@@ -8,6 +8,7 @@
 //! | `generate`, `drafts` | The job that generates a draft, and edits by hand. |
 //! | `review` | Coverage, gaps and suggested fixes. |
 //! | `published` | Publication, and later changes to published shifts. |
+//! | `retention` | How long schedules are kept. |
 //! | `intraday` | Self-service, overtime, the reserve list, adherence and payroll. |
 //!
 //! Invariant: an agent's published shifts and the duty periods that routing reads change in the
@@ -19,6 +20,7 @@ mod intraday;
 mod model;
 mod planning;
 mod published;
+mod retention;
 mod review;
 #[cfg(test)]
 mod service_test;
@@ -56,6 +58,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
 }
 
 fn serve(service: &Arc<Workforce>, registry: &mut Registry) {
+    retention::register(&service.context);
     intraday::register(service, registry);
     generate::register(service, registry);
     let handlers = [

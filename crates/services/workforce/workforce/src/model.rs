@@ -8,13 +8,10 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use service_kit::{DAY_MS, MINUTE_MS};
+use service_kit::{DataClass, MINUTE_MS};
 
 use crate::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
 use crate::v1::{ScheduledShift, ShiftActivityKind};
-
-/// How long shifts and time off are kept after they have ended, which covers a quarter's payroll.
-pub(crate) const RETENTION_MS: u64 = 120 * DAY_MS;
 
 /// A week, identified by its Monday.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +42,7 @@ impl Week {
         self.0.saturating_add(Span::new().days(days))
     }
 
-    /// Parses a week that may be changed: one that is retained and at most a year ahead.
+    /// Parses a week that may be changed: one that is at most 16 weeks ago and a year ahead.
     pub(crate) fn parse_writable(text: &str, now_ms: u64) -> Result<Self, Refusal> {
         let week = Self::parse("week", text)?;
         let current = Self::containing(now_ms, &TimeZone::UTC);
@@ -153,12 +150,24 @@ service_kit::entity!(|record| AgentWeek {
     id: format!("{}/{}", record.week, record.agent),
     expires_at_ms: {
         let week = Week::parse("week", &record.week);
-        week.map_or(0, |week| week.range(&TimeZone::UTC).end + RETENTION_MS)
+        // The last shift can end after the week has ended in UTC.
+        let ends = record.published_shifts().iter().map(|shift| shift.end_wall_ms);
+        let end_ms = |week: Week| ends.fold(week.range(&TimeZone::UTC).end, u64::max);
+        week.map_or(0, |week| DataClass::Operations.expiry(end_ms(week)))
     },
 });
 
 service_kit::entity!(|off| ApprovedTimeOff {
     kind: "approved_time_off",
     id: off.id.clone(),
-    expires_at_ms: off.end_wall_ms.saturating_add(RETENTION_MS),
+    index_keys: {
+        let key = |agent| format!("{}{:013}", time_off_prefix(agent), off.end_wall_ms);
+        vec![key(None), key(Some(&off.agent))]
+    },
+    expires_at_ms: DataClass::Operations.expiry(off.end_wall_ms),
 });
+
+/// Returns the prefix of the index keys that order one agent's time off, or everyone's, by its end.
+pub(crate) fn time_off_prefix(agent: Option<&str>) -> String {
+    agent.map_or_else(|| "end/".to_owned(), |agent| format!("agent/{agent}/"))
+}

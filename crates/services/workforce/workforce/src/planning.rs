@@ -12,7 +12,7 @@ use shift_planner::{
 use types::routing_config::AgentProfile;
 
 use crate::Workforce;
-use crate::model::Week;
+use crate::model::{Week, time_off_prefix};
 use crate::setup::{Setup, is_generated};
 use crate::stored::{AgentWeek, ApprovedTimeOff};
 use crate::v1::{
@@ -63,10 +63,24 @@ impl Workforce {
         Ok(rows.into_iter().flatten().collect())
     }
 
-    /// Returns all approved time off.
-    pub(crate) async fn time_off(&self) -> Result<Vec<ApprovedTimeOff>, Refusal> {
-        let all = Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "");
-        self.context.store.scan_values(CONTROL_GROUP, all).await
+    /// Returns the approved time off that ends at `since_ms` or later, of one agent or of all.
+    pub(crate) async fn time_off(
+        &self,
+        agent: Option<&str>,
+        since_ms: u64,
+    ) -> Result<Vec<ApprovedTimeOff>, Refusal> {
+        let scan = if self.context.is_converted::<ApprovedTimeOff>() {
+            let prefix = time_off_prefix(agent);
+            let all = Scan::prefix(ApprovedTimeOff::KIND, Order::IndexKey, &prefix);
+            Scan { start: format!("{prefix}{since_ms:013}"), ..all }
+        } else {
+            Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "")
+        };
+
+        let mut found: Vec<ApprovedTimeOff> =
+            self.context.store.scan_values(CONTROL_GROUP, scan).await?;
+        found.retain(|off| off.end_wall_ms >= since_ms && agent.is_none_or(|id| id == off.agent));
+        Ok(found)
     }
 
     /// Reads a week and its surroundings.
@@ -82,7 +96,8 @@ impl Workforce {
         weeks_before: i32,
     ) -> Result<Board, Refusal> {
         let rows = self.rows(week.plus(-weeks_before)..=week.plus(WEEKS_BEFORE), None);
-        let (rows, time_off) = futures::try_join!(rows, self.time_off())?;
+        let since_ms = week.plus(-weeks_before).midnight(-1, &jiff::tz::TimeZone::UTC);
+        let (rows, time_off) = futures::try_join!(rows, self.time_off(None, since_ms))?;
         Ok(Board {
             setup,
             week,

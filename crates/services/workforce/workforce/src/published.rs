@@ -16,7 +16,7 @@ use types::routing_config::AgentProfile;
 use crate::Workforce;
 use crate::model::Week;
 use crate::planning::{Board, WEEKS_BEFORE};
-use crate::setup::{Setup, is_generated};
+use crate::setup::{Setup, describe, is_generated};
 use crate::stored::{AgentWeek, ShiftList};
 use crate::v1::{self, ScheduleViolation, ScheduledShift};
 
@@ -140,6 +140,7 @@ fn publication(
             writes.delete::<AgentDuty>(&duty_id(&row.agent, start_ms));
         }
         row.published = row.draft.take();
+        row.published_for = describe(&board.setup.config, agent);
         row.is_additive = false;
         broken.extend(board.check_draft(agent, profile, row.published_shifts()));
         write_duty(&board.setup, &row, writes.update(read, &row))?;
@@ -199,6 +200,15 @@ fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result
     Ok(())
 }
 
+/// Returns the published shifts of some weeks by agent.
+pub(crate) fn shifts_by_agent(weeks: &[AgentWeek]) -> BTreeMap<String, Vec<ScheduledShift>> {
+    let mut found = BTreeMap::<String, Vec<_>>::new();
+    for row in weeks {
+        found.entry(row.agent.clone()).or_default().extend_from_slice(row.published_shifts());
+    }
+    found
+}
+
 impl Workforce {
     /// Returns the published shifts that overlap a range of up to 130 days, of one agent or of all,
     /// by agent and in order. An agent whose week is published without a shift has an empty entry.
@@ -207,18 +217,26 @@ impl Workforce {
         wall_ms: Range<u64>,
         agent: Option<&str>,
     ) -> Result<BTreeMap<String, Vec<ScheduledShift>>, Refusal> {
+        Ok(shifts_by_agent(&self.published_weeks(&wall_ms, agent).await?))
+    }
+
+    /// Returns the published weeks around a range, oldest first, with only the shifts that overlap it.
+    pub(crate) async fn published_weeks(
+        &self,
+        wall_ms: &Range<u64>,
+        agent: Option<&str>,
+    ) -> Result<Vec<AgentWeek>, Refusal> {
         // The margins allow for every time zone, and for a shift that runs into the next week.
         let week = |wall_ms| Week::containing(wall_ms, &TimeZone::UTC);
         let first = week(wall_ms.start.saturating_sub(2 * DAY_MS));
         let last = week(wall_ms.end.saturating_add(DAY_MS));
-        let mut found = BTreeMap::<String, Vec<_>>::new();
-        for Stored { value: row, .. } in self.rows(first..=last, agent).await? {
-            if let Some(list) = row.published {
-                let shifts = list.shifts.into_iter().filter(|shift| shift.overlaps(&wall_ms));
-                found.entry(row.agent).or_default().extend(shifts);
-            }
-        }
-        Ok(found)
+
+        let rows = self.rows(first..=last, agent).await?.into_iter();
+        let published = rows.filter_map(|Stored { value: mut row, .. }| {
+            row.published.as_mut()?.shifts.retain(|shift| shift.overlaps(wall_ms));
+            Some(row)
+        });
+        Ok(published.collect())
     }
 
     /// Adds changes to published shifts to `writes`, with the same changes to drafts and to the
@@ -249,12 +267,13 @@ impl Workforce {
                 continue;
             };
             let around = first.plus(-WEEKS_BEFORE)..=last.plus(WEEKS_BEFORE);
+            let since_ms = around.start().midnight(-1, &TimeZone::UTC);
             let rows = self.rows(around, Some(agent)).await?;
             let mut board = Board {
                 setup: setup.clone(),
                 week: first,
                 rows: rows.into_iter().map(|row| (row.value.id(), row)).collect(),
-                time_off: self.time_off().await?,
+                time_off: self.time_off(Some(agent), since_ms).await?,
             };
             let check = |board: &mut Board| {
                 let mut found = Vec::new();
@@ -276,6 +295,7 @@ impl Workforce {
                     return Err(not_allowed(message));
                 }
                 apply(&mut row, change, &week.range(&zone))?;
+                row.published_for = describe(&setup.config, agent);
                 write_duty(setup, &row, writes.create_or_update(read.as_ref(), &row))?;
                 board.rows.insert(row.id(), Stored { value: row, revision: 0 });
             }

@@ -10,7 +10,7 @@ use types::ids::SiteId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig};
 
 use crate::Workforce;
-use crate::v1::{AgentContract, ScheduleSettings, WorkingTimeRules};
+use crate::v1::{AgentContract, ScheduleSettings, ScheduledAgent, WorkingTimeRules};
 
 /// The routing configuration and the settings at one moment.
 #[derive(Clone)]
@@ -36,9 +36,7 @@ impl Setup {
 
     /// Returns a site's time zone.
     pub(crate) fn zone(&self, site: &SiteId) -> TimeZone {
-        let name = self.config.sites.get(site).map(|site| &site.time_zone);
-        let zone = name.and_then(|name| TimeZoneDatabase::bundled().get(name).ok());
-        zone.unwrap_or(TimeZone::UTC)
+        site_zone(&self.config, site.as_str()).unwrap_or(TimeZone::UTC)
     }
 
     /// Returns the working-time rules.
@@ -92,6 +90,24 @@ impl Setup {
         profile
             .ok_or_else(|| permission_denied(format!("{agent} is outside your sites and queues")))
     }
+}
+
+/// Returns the time zone of a site that exists.
+pub(crate) fn site_zone(config: &RoutingConfig, site: &str) -> Option<TimeZone> {
+    let (_, site) = config.sites.iter().find(|(id, _)| id.as_str() == site)?;
+    TimeZoneDatabase::bundled().get(&site.time_zone).ok()
+}
+
+/// Describes an agent who is in the routing configuration.
+pub(crate) fn describe(config: &RoutingConfig, agent: &str) -> Option<ScheduledAgent> {
+    let profile = service_kit::agent_profile(config, agent)?;
+    let zone = site_zone(config, profile.site.as_str());
+    Some(ScheduledAgent {
+        id: agent.to_owned(),
+        display_name: profile.display_name.clone(),
+        site: profile.site.to_string(),
+        time_zone: zone.as_ref().and_then(TimeZone::iana_name).unwrap_or("UTC").to_owned(),
+    })
 }
 
 /// Returns true if the solver plans the agent. Reserve and back-office agents are scheduled by hand.

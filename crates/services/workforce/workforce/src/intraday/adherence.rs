@@ -10,7 +10,6 @@ use std::sync::Arc;
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{HOUR_MS, HistoryRows, MINUTE_MS, Schedules, StatusPeriod, principal};
-use types::routing_config::AgentProfile;
 
 use super::periods::Periods;
 use crate::Workforce;
@@ -36,11 +35,11 @@ pub(super) struct Presence {
 
 impl Presence {
     /// Finds an agent in sorted history. Returns `None` if a missing site may have their statuses.
-    /// For an agent without a profile, that is any site.
+    /// If the agent's `site` is empty, that is any site.
     pub(super) fn find(
         history: &HistoryRows<StatusPeriod>,
         agent: &str,
-        profile: Option<&AgentProfile>,
+        site: &str,
     ) -> Option<Self> {
         let first = history.rows.partition_point(|row| row.agent.as_str() < agent);
         let own = history.rows[first..].iter().take_while(|row| row.agent == agent);
@@ -48,8 +47,8 @@ impl Presence {
             signed_in: own.clone().map(|row| row.wall_ms.clone()).collect(),
             ready: own.filter(|row| row.is_ready).map(|row| row.wall_ms.clone()).collect(),
         };
-        let is_missing = (history.missing_sites.iter())
-            .any(|site| profile.is_none_or(|profile| site == profile.site.as_str()));
+        let is_missing =
+            (history.missing_sites.iter()).any(|missing| site.is_empty() || missing == site);
         (!is_missing).then_some(presence)
     }
 
@@ -86,12 +85,14 @@ impl Schedules for Workforce {
         if wall_ms.is_empty() {
             return Ok(Vec::new());
         }
+        self.require_shifts_from(wall_ms.start)?;
         let setup = self.setup().await?;
         let history = self.context.links.history.get()?;
         let history = history.statuses(None, wall_ms.clone()).await?;
         let published = self.published(wall_ms.clone(), None).await?;
         let rows = published.into_iter().filter_map(|(agent, shifts)| {
-            let presence = Presence::find(&history, &agent, setup.profile(&agent).ok())?;
+            let site = setup.profile(&agent).map_or("", |profile| profile.site.as_str());
+            let presence = Presence::find(&history, &agent, site)?;
             Some((agent, presence.adherence(&shifts, wall_ms.clone()).0?))
         });
         Ok(rows.collect())
@@ -133,7 +134,7 @@ async fn live(
             activity: activity_at(shifts, now_ms).into(),
             ..Default::default()
         };
-        if let Some(presence) = Presence::find(&history, agent, Some(profile)) {
+        if let Some(presence) = Presence::find(&history, agent, profile.site.as_str()) {
             let (_, deviations) = presence.adherence(shifts, from_ms..end_ms);
             let current = deviations.iter().find(|deviation| deviation.end == end_ms);
             row.deviating_since_wall_ms = current.map_or(0, |deviation| deviation.start);

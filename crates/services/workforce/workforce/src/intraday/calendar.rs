@@ -103,11 +103,8 @@ impl Workforce {
     ) -> Result<Vec<ScheduleEntry>, Refusal> {
         let shifts = self.shifts_of(agent, wall_ms.clone()).await?;
         let mut entries = Vec::from_iter(shifts.iter().map(|shift| shift.entry(setup, agent)));
-        for off in self.time_off().await? {
-            if off.agent == agent
-                && off.start_wall_ms < wall_ms.end
-                && wall_ms.start < off.end_wall_ms
-            {
+        for off in self.time_off(Some(agent), wall_ms.start).await? {
+            if off.start_wall_ms < wall_ms.end && wall_ms.start < off.end_wall_ms {
                 entries.push(ScheduleEntry {
                     agent: Some(setup.describe(agent)),
                     period: Some(scheduled(Activity::TimeOff, off.start_wall_ms..off.end_wall_ms)),

@@ -30,8 +30,14 @@ use crate::v1::{
 
 /// Each recipient is an index key, of which a record has at most 32.
 const RECIPIENTS_MAX: usize = 25;
-/// The most stored requests for time off and swaps that one agent has made.
+/// The most requests for time off and swaps of one agent that are ahead or have recently ended.
 const OWN_REQUESTS_MAX: usize = 200;
+/// How long after its period a request counts toward that limit.
+const COUNTED_MS: u64 = 35 * DAY_MS;
+/// The requests that one read of an agent's own returns.
+const OWN_PAGE_ITEMS: u32 = 100;
+/// The pages that the list's first call reads to find requests that the caller may see.
+const LIST_PAGES: usize = 4;
 const PAGE: PageLimits = PageLimits { default: 500, max: 500 };
 const WORK_HOURS_MAX: u64 = 12;
 /// Sixty days, and the hour that the end of daylight saving time adds.
@@ -46,6 +52,11 @@ service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
     v1::ListShiftRequestsRequest => list(service, request, call).await,
     v1::ListCoverCandidatesRequest => list_candidates(service, request, call).await,
 });
+
+/// Returns the start of the IDs of the requests that are made at this time.
+fn id_prefix(wall_ms: u64) -> String {
+    format!("{wall_ms:011x}")
+}
 
 /// Checks a period that must not be over yet.
 fn upcoming(wall_ms: Range<u64>, hours_max: u64, now_ms: u64) -> Result<Range<u64>, Refusal> {
@@ -144,14 +155,22 @@ fn new_record(
 }
 
 impl Workforce {
-    async fn scan_requests(&self, scan: Scan) -> Result<Vec<RequestRecord>, Refusal> {
-        self.context.store.scan_values(CONTROL_GROUP, Scan { reverse: true, ..scan }).await
-    }
+    /// Returns the requests in which an agent takes part, and whose period ends after `since_ms`.
+    async fn requests_of(&self, agent: &str, since_ms: u64) -> Result<Vec<RequestRecord>, Refusal> {
+        // A request cannot be made further ahead, so the older ones need not be read.
+        let oldest = id_prefix(since_ms.saturating_sub((DAYS_AHEAD_MAX + 1) * DAY_MS));
+        let own = Scan::index_key(RequestRecord::KIND, &agent_key(agent));
+        let newest = Scan { reverse: true, limit: OWN_PAGE_ITEMS, ..own };
 
-    /// Returns the requests in which an agent takes part.
-    async fn requests_of(&self, agent: &str) -> Result<Vec<RequestRecord>, Refusal> {
-        let scan = Scan::index_key(RequestRecord::KIND, &agent_key(agent));
-        self.scan_requests(scan).await
+        let mut pages = self.context.store.pages(CONTROL_GROUP, newest);
+        let mut found = Vec::<RequestRecord>::new();
+        while found.last().is_none_or(|last| last.id >= oldest)
+            && let Some(page) = pages.next_page::<RequestRecord>().await?
+        {
+            found.extend(page.into_iter().map(|stored| stored.value));
+        }
+        found.retain(|request| request.end_wall_ms > since_ms);
+        Ok(found)
     }
 
     async fn swappable_shift(&self, agent: &str, start_ms: u64) -> Result<ScheduledShift, Refusal> {
@@ -186,7 +205,8 @@ impl Workforce {
 
     /// Refuses time off that overlaps the agent's other time off, and requests beyond the limit.
     async fn check_own_requests(&self, new: &RequestRecord) -> Result<(), Refusal> {
-        let mut own = self.requests_of(&new.agent).await?;
+        let since_ms = self.context.now_ms().saturating_sub(COUNTED_MS);
+        let mut own = self.requests_of(&new.agent, since_ms).await?;
         own.retain(|request| {
             request.agent == new.agent && matches!(request.kind(), Kind::TimeOff | Kind::Swap)
         });
@@ -219,7 +239,7 @@ async fn create(
         let setup = service.setup().await?;
         let now_ms = service.context.now_ms();
         let mut record = new_record(&setup, caller, request, now_ms)?;
-        record.id = format!("{now_ms:011x}{:04x}", context.env.random.below(1 << 16));
+        record.id = format!("{}{:04x}", id_prefix(now_ms), context.env.random.below(1 << 16));
         let mut writes = Transaction::default();
         match record.kind() {
             Kind::TimeOff => service.check_own_requests(&record).await?,
@@ -319,19 +339,42 @@ async fn list(
     let caller = principal(call)?;
     let setup = service.setup().await?;
     let now_ms = service.context.now_ms();
-    let mut found = service.requests_of(&caller.agent).await?;
-    if caller.role() != Role::Agent && !request.own_only {
+    let store = &service.context.store;
+    let size = PAGE.size(request.page_size);
+    let returned = Returned::parse(&request.page_token)?;
+    let has_others = caller.role() != Role::Agent && !request.own_only;
+    let is_visible =
+        |record: &RequestRecord| record.involves(caller) || record.is_supervised_by(&setup, caller);
+
+    // All requests that can still be answered are read, because they come first.
+    let mut found = service.requests_of(&caller.agent, now_ms).await?;
+    if has_others {
         let open = Scan {
             start: open_key(now_ms),
             ..Scan::prefix(RequestRecord::KIND, Order::IndexKey, "open/")
         };
-        found.extend(service.scan_requests(open).await?);
-        if !request.awaiting_only {
-            let newest = Scan::prefix(RequestRecord::KIND, Order::Id, "");
-            found.extend(service.scan_requests(newest).await?);
-        }
-        found.retain(|record| record.involves(caller) || record.is_supervised_by(&setup, caller));
+        found.extend(store.scan_values(CONTROL_GROUP, open).await?);
+        found.retain(is_visible);
     }
+
+    // Of the rest, only as many are read as fill the page.
+    let mut is_cut = false;
+    if !request.awaiting_only {
+        let all = if has_others {
+            Scan::prefix(RequestRecord::KIND, Order::Id, "")
+        } else {
+            Scan::index_key(RequestRecord::KIND, &agent_key(&caller.agent))
+        };
+        let newest = Scan { reverse: true, limit: size as u32, ..all };
+        let select = |record: RequestRecord| {
+            (is_visible(&record) && !returned.contains(&record.id)).then_some(record)
+        };
+        let pages = LIST_PAGES * returned.depth();
+        let run = store.scan_run(CONTROL_GROUP, newest, pages, RequestRecord::id, select).await?;
+        is_cut = !run.frontier.is_empty();
+        found.extend(run.entries.into_iter().map(|(_, record)| record));
+    }
+
     let awaits = |view: &v1::ShiftRequest| view.actions().any(|action| action != Action::Cancel);
     let sorted = BTreeMap::from_iter(found.iter().map(|record| {
         let view = record.view(&setup, caller, now_ms);
@@ -340,9 +383,7 @@ async fn list(
     let awaiting = sorted.values().filter(|view| awaits(view)).count();
     let count = if request.awaiting_only { awaiting } else { sorted.len() };
     let rows = Vec::from_iter(sorted.into_iter().take(count));
-    let size = PAGE.size(request.page_size);
-    let returned = Returned::parse(&request.page_token)?;
-    let (rows, next_page_token) = returned.page(rows, false, size, |(key, _)| key.0.2.clone())?;
+    let (rows, next_page_token) = returned.page(rows, is_cut, size, |(key, _)| key.0.2.clone())?;
     let requests = rows.into_iter().map(|(_, view)| view).collect();
     Ok(v1::ListShiftRequestsResponse { requests, awaiting: awaiting as u32, next_page_token })
 }

@@ -3,22 +3,25 @@
 //! Paid time is a shift without its unpaid breaks. Each minute counts on its own local date, so a night
 //! shift can span two pay periods.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::civil::{Date, DateTime};
-use jiff::tz::TimeZone;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Span};
-use proto_api::v1::Refusal;
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
 use service_kit::spreadsheet::escape_formula;
-use service_kit::{DAY_MS, HOUR_MS, principal};
+use service_kit::{DAY_MS, HOUR_MS, StatusPeriod, principal};
 
 use super::adherence::Presence;
 use super::periods::Periods;
 use crate::Workforce;
 use crate::model::{instant, parse_date};
+use crate::published::shifts_by_agent;
+use crate::setup::{Setup, describe, site_zone};
+use crate::stored::AgentWeek;
 use crate::v1::{self, PayrollHours, ScheduledShift, ShiftActivityKind};
 
 const DAYS_MAX: i32 = 31;
@@ -107,6 +110,60 @@ fn to_csv(
     Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
 }
 
+/// What the schedules and the history say about an agent in a pay period.
+#[derive(Default)]
+struct Worked<'a> {
+    /// How long they were signed in, by their site at the time.
+    signed_in_ms: BTreeMap<&'a str, u64>,
+    /// The agent for whom their last shift was published.
+    published_for: Option<&'a v1::ScheduledAgent>,
+}
+
+impl<'a> Worked<'a> {
+    fn by_agent(weeks: &'a [AgentWeek], statuses: &'a [StatusPeriod]) -> BTreeMap<&'a str, Self> {
+        let mut found = BTreeMap::<_, Self>::new();
+        for row in weeks.iter().filter(|row| !row.published_shifts().is_empty()) {
+            let worked = found.entry(row.agent.as_str()).or_default();
+            worked.published_for = row.published_for.as_ref().or(worked.published_for);
+        }
+        for status in statuses {
+            let worked = found.entry(status.agent.as_str()).or_default();
+            if !status.site.is_empty() {
+                let length_ms = status.wall_ms.end - status.wall_ms.start;
+                *worked.signed_in_ms.entry(&status.site).or_default() += length_ms;
+            }
+        }
+        found
+    }
+
+    /// Describes the agent with the site at which they worked, because they may have moved or left
+    /// since. The site is empty if nothing tells it.
+    fn describe(&self, setup: &Setup, agent: &str) -> v1::ScheduledAgent {
+        let present = describe(&setup.config, agent);
+        let mut described = (self.published_for.cloned()).unwrap_or_else(|| setup.describe(agent));
+        if let Some(present) = present {
+            described.display_name = present.display_name;
+        }
+
+        let longest = self.signed_in_ms.iter().max_by_key(|(_, length_ms)| **length_ms);
+        let site = longest.map_or(described.site.as_str(), |(site, _)| site);
+        described.site = setup.config.current_site(site).to_owned();
+        // A site that was removed keeps the time zone of the publication.
+        if let Some(zone) = site_zone(&setup.config, &described.site) {
+            zone.iana_name().unwrap_or("UTC").clone_into(&mut described.time_zone);
+        }
+        described
+    }
+}
+
+/// Returns true if the caller may see the hours of an agent, who has worked at `agent.site`.
+fn may_see(setup: &Setup, caller: &Principal, agent: &v1::ScheduledAgent) -> bool {
+    let supervises_site = caller.role() != Role::Agent
+        && caller.queues.is_empty()
+        && caller.sites.contains(&agent.site);
+    agent.id == caller.agent || supervises_site || setup.supervises(caller, &agent.id)
+}
+
 async fn export(
     service: &Workforce,
     request: &v1::ExportPayrollRequest,
@@ -115,37 +172,40 @@ async fn export(
     let period = PayPeriod::parse(request)?;
     let setup = service.setup().await?;
     let caller = principal(call)?;
-    let visible = setup.visible(caller, &request.site)?;
+    setup.check_site(&request.site)?;
+
     // A day on either side covers every time zone.
     let start_ms = period.at(0, 0, &TimeZone::UTC);
     let wall_ms = start_ms - DAY_MS..period.at(period.days + 1, 0, &TimeZone::UTC);
-    let published = service.published(wall_ms.clone(), None).await?;
+    service.require_shifts_from(wall_ms.start)?;
+    let weeks = service.published_weeks(&wall_ms, None).await?;
     let history = service.context.links.history.get()?;
     let history = history.statuses(None, wall_ms).await?;
+
+    let agents = Worked::by_agent(&weeks, &history.rows).into_iter();
+    let agents = agents.map(|(agent, worked)| worked.describe(&setup, agent)).filter(|agent| {
+        (request.site.is_empty() || agent.site == request.site) && may_see(&setup, caller, agent)
+    });
+
+    let published = shifts_by_agent(&weeks);
     let rules = setup.rules();
-    let mut agents = BTreeSet::from_iter(visible.into_iter().map(|(agent, _)| agent));
-    if request.site.is_empty() {
-        // An agent who has since left the routing configuration must still be paid.
-        let recorded = published.keys().chain(history.rows.iter().map(|row| &row.agent));
-        let recorded = BTreeSet::from_iter(recorded.map(String::as_str));
-        agents.extend(recorded.into_iter().filter(|agent| setup.supervises(caller, agent)));
-    }
-    let rows = agents.into_iter().filter_map(|agent| {
-        let profile = setup.profile(agent).ok();
-        let zone = profile.map_or(TimeZone::UTC, |profile| setup.zone(&profile.site));
+    let rows = agents.filter_map(|agent| {
+        let zone = TimeZoneDatabase::bundled().get(&agent.time_zone).unwrap_or(TimeZone::UTC);
         let counted = Periods::from(period.at(0, 0, &zone)..period.at(period.days, 0, &zone));
         let nights = period.nights(rules.night_start_hour * 60, rules.night_end_hour * 60, &zone);
-        let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
+        let shifts = published.get(&agent.id).map_or(&[][..], Vec::as_slice);
         let work = shifts.iter().filter(|shift| !shift.reserve);
         let work = Periods::from_iter(work.map(ScheduledShift::wall_ms)).within(&counted);
-        let present = Presence::find(&history, agent, profile)
+        let present = Presence::find(&history, &agent.id, &agent.site)
             .map(|presence| presence.signed_in.within(&counted));
+
         let total_ms = work.total_ms() + present.as_ref().map_or(0, Periods::total_ms);
         (total_ms > 0).then(|| v1::PayrollRow {
-            agent: Some(setup.describe(agent)),
-            scheduled: Some(paid_hours(shifts, &counted, &nights)),
+            // Without a site, the dates and the nights of the shifts are unknown.
+            scheduled: (!agent.site.is_empty()).then(|| paid_hours(shifts, &counted, &nights)),
             signed_in: present.as_ref().map(|signed_in| paid_hours(shifts, signed_in, &nights)),
             unscheduled_hours: present.as_ref().map(|signed_in| hours(&signed_in.without(&work))),
+            agent: Some(agent),
         })
     });
     let rows = Vec::from_iter(rows);

@@ -10,7 +10,7 @@
 //! An open request can also be declined or canceled, and it expires when its time has passed.
 
 use proto_api::v1::Principal;
-use service_kit::{DAY_MS, Event};
+use service_kit::{DataClass, Event};
 
 use crate::setup::Setup;
 use crate::stored::RequestRecord;
@@ -18,9 +18,6 @@ use crate::v1::{
     ShiftRequest, ShiftRequestAction as Action, ShiftRequestKind as Kind,
     ShiftRequestState as State,
 };
-
-/// How long a request is kept after its period has ended.
-const RETENTION_MS: u64 = 35 * DAY_MS;
 
 /// Returns the index key of the requests in which an agent takes part.
 pub(super) fn agent_key(agent: &str) -> String {
@@ -39,7 +36,10 @@ service_kit::entity!(|request| RequestRecord {
         let open = request.is_open(0).then(|| open_key(request.deadline_ms()));
         request.agents().map(agent_key).chain(open).collect()
     },
-    expires_at_ms: request.end_wall_ms + RETENTION_MS,
+    expires_at_ms: {
+        let return_end_ms = request.return_shift.as_ref().map_or(0, |shift| shift.end_wall_ms);
+        DataClass::Operations.expiry(request.end_wall_ms.max(return_end_ms))
+    },
 });
 
 /// Returns the last words of an enum value's name in lower case, such as `time_off`.

@@ -7,15 +7,16 @@ use axum::extract::{Path, State as Shared};
 use platform::WallClock as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use records::Record;
 use service_kit::agent_plans::AgentDuty;
-use service_kit::testing::{FixedStaff, set_retention};
+use service_kit::testing::{FixedStaff, put_with_former_period, set_retention};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, HOUR_MS, HistoryRows, MINUTE_MS, Retention, StatusPeriod, Transaction,
 };
 use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide};
 
 use crate::Workforce;
-use crate::stored::{AgentWeek, ShiftList};
+use crate::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
 use crate::v1::{
     self, ScheduledActivity as Activity, ShiftRequestAction as Action, ShiftRequestKind as Kind,
     ShiftRequestState as State,
@@ -584,18 +585,75 @@ async fn a_feed_ends_with_the_password_that_created_it() {
 }
 
 #[tokio::test]
-async fn payroll_has_an_agent_who_has_left_the_routing_configuration() {
+async fn leaver_whose_site_is_unknown_has_no_scheduled_hours_until_their_statuses_name_it() {
     let fixture = Fixture::start(&[]).await;
     let mut writes = Transaction::default();
-    writes.put(&AgentWeek {
-        week: "2027-01-18".to_owned(),
-        agent: "zoe".to_owned(),
-        published: Some(ShiftList { shifts: vec![shift(0, 8)] }),
-        ..Default::default()
-    });
+    writes.put(&week_of("zoe", "2027-01-18", shift(0, 8)));
     fixture.service.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+    fixture.edit_routing(|routing| routing.agents.retain(|id, _| id.as_str() != "ann"));
+
     let csv = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap().csv;
-    assert!(csv.contains("zoe,zoe,,2027-01-18,2027-01-18,7.00,"), "{csv}");
+    assert!(csv.contains("ann,ann,fra,2027-01-18,2027-01-18,7.00,"), "{csv}");
+    assert!(csv.contains("zoe,zoe,,2027-01-18,2027-01-18,,,,"), "{csv}");
+}
+
+fn week_of(agent: &str, week: &str, shift: v1::ScheduledShift) -> AgentWeek {
+    AgentWeek {
+        week: week.to_owned(),
+        agent: agent.to_owned(),
+        published: Some(ShiftList { shifts: vec![shift] }),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn schedules_of_the_previous_release_are_kept_and_payroll_before_them_is_refused() {
+    let fixture = Fixture::start(&[]).await;
+    let store = &fixture.context.store;
+    fixture.advance_to(at(125, 0));
+    let as_before = |record: &mut Record| {
+        record.expires_at_ms = at(127, 1);
+        record.index_keys = Default::default();
+    };
+    for agent in ["ann", "ben"] {
+        let week = week_of(agent, "2027-01-18", shift(3, 22));
+        put_with_former_period(store, CONTROL_GROUP, &week, as_before).await;
+    }
+    let off = ApprovedTimeOff {
+        id: "1".to_owned(),
+        agent: "ben".to_owned(),
+        start_wall_ms: at(6, 0),
+        end_wall_ms: at(7, 0),
+    };
+    put_with_former_period(store, CONTROL_GROUP, &off, as_before).await;
+    assert_eq!(fixture.day("ben", 6).await, [(Activity::TimeOff, 0..24)]);
+
+    fixture.start_runner();
+    fixture.pass(0).await;
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.day("ben", 6).await, [(Activity::TimeOff, 0..24)]);
+    fixture.edit_routing(|routing| routing.agents.retain(|id, _| id.as_str() != "ben"));
+    let csv = fixture.payroll("2027-01-21", "2027-01-21").await.unwrap().csv;
+    assert!(csv.contains("ben,Ben,fra,2027-01-21,2027-01-21,2.00,0.00,2.00,"), "{csv}");
+    let earlier = fixture.payroll("2027-01-01", "2027-01-31").await;
+    assert_refused(earlier, ErrorReason::NotAllowed, "shifts before 2027-01-18");
+}
+
+#[tokio::test]
+async fn past_requests_do_not_count_toward_the_limit_and_are_listed_in_pages() {
+    let fixture = Fixture::start(&[]).await;
+    for day in 7..208 {
+        fixture.advance_to(at(day, 0));
+        fixture.create("ann", request(Kind::TimeOff, &[], at(day, 8)..at(day, 9))).await.unwrap();
+    }
+
+    let mut request = v1::ListShiftRequestsRequest { page_size: 150, ..Default::default() };
+    let first = fixture.call("sue", request.clone()).await.unwrap();
+    request.page_token = first.next_page_token;
+    let second = fixture.call("sue", request).await.unwrap();
+    let starts = first.requests.iter().chain(&second.requests).map(|found| found.start_wall_ms);
+    assert!(starts.eq((7..208).rev().map(|day| at(day, 8))));
+    assert_eq!(second.next_page_token, "");
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,8 +86,10 @@ impl Workforce {
         writes.delete::<ApprovedTimeOff>(&request.id);
         let Ok(profile) = setup.profile(&request.agent) else { return Ok(()) };
         let zone = setup.zone(&profile.site);
-        let mut other_time_off = self.time_off().await?;
-        other_time_off.retain(|off| off.agent == request.agent && off.id != request.id);
+        // A shift that was cut can have started on the day before.
+        let since_ms = request.start_wall_ms.saturating_sub(2 * DAY_MS);
+        let mut other_time_off = self.time_off(Some(&request.agent), since_ms).await?;
+        other_time_off.retain(|off| off.id != request.id);
         let parts = std::mem::take(&mut request.remaining_parts);
         let mut restored = ShiftChange { agent: request.agent.clone(), ..ShiftChange::default() };
         for shift in std::mem::take(&mut request.removed_shifts) {
