@@ -3,16 +3,15 @@
 import { hasRole, me } from "../app/session.js";
 import { field } from "../components/draft.js";
 import { confirmAction, showForm } from "../components/form-dialogs.js";
-import { allPages, badge, list } from "../components/list.js";
+import { badge, list, usePages } from "../components/list.js";
 import { AddButton } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
-import { useQuery } from "../lib/hooks.js";
 import { agentName, optionsFor, skillName } from "../lib/names.js";
-import { html } from "../lib/preact.js";
+import { html, useRef } from "../lib/preact.js";
 import { numberField } from "./goals.js";
 import { t } from "./messages.js";
 
@@ -79,32 +78,36 @@ function stateBadge({ state, dueWallMs }) {
   return isOverdue ? badge(t("overdue"), "bad") : badge(t(label), tone);
 }
 
-/** Returns the unfinished assignments and then the others, each by their last change. @param {AbortSignal} signal */
-async function loadAssignments(signal) {
-  const pages = await allPages((pageToken) =>
-    connection.call("CoachingService/ListTraining", { pageToken }, { signal }),
-  );
+/** Returns the unfinished assignments and then the others, each by their last change. @param {coaching.ListTrainingResponse} page */
+function sorted({ assignments }) {
   const isFinished = (/** @type {coaching.TrainingAssignment} */ { state }) => /COMPLETED|CANCELED/.test(state);
-  return pages
-    .flatMap((page) => page.assignments)
-    .sort((a, b) => Number(isFinished(a)) - Number(isFinished(b)) || Number(b.changedWallMs) - Number(a.changedWallMs));
+  return [...assignments].sort(
+    (a, b) => Number(isFinished(a)) - Number(isFinished(b)) || Number(b.changedWallMs) - Number(a.changedWallMs),
+  );
 }
 
 export function Training() {
-  const query = useQuery(
-    (signal) =>
-      Promise.all([loadAssignments(signal), connection.call("CoachingService/ListDevelopmentPlans", {}, { signal })]),
-    [],
+  const hasPages = useRef(false);
+  const { query, footer, allRows } = usePages(
+    async (pageToken, signal) => {
+      const [page, known] = await Promise.all([
+        connection.call("CoachingService/ListTraining", { pageToken }, { signal }),
+        connection.call("CoachingService/ListDevelopmentPlans", {}, { signal }),
+      ]);
+      hasPages.current = !!(pageToken || page.nextPageToken);
+      return { ...page, known };
+    },
+    sorted,
     POLL_MS,
   );
-  return whenLoaded(query, ([assignments, known]) => {
+  return whenLoaded(query, ({ known, ...page }) => {
     return html`<div class="toolbar">
         <p class="soft grow">${t("trainingText")}</p>
         ${hasRole("ROLE_SUPERVISOR") && html`<${AddButton} label=${t("assign")} onClick=${() => showAssign(known, query.reload)} />`}
       </div>
       ${list({
         label: t("training"),
-        rows: assignments,
+        rows: sorted(page),
         name: (row) => row.trainingId,
         columns: [
           [
@@ -122,6 +125,8 @@ export function Training() {
           [t("nextStep"), (row) => buttons(row, query.reload)],
         ],
         empty: { icon: "graduation-cap", title: t("noTraining") },
+        // A list of one page keeps its search.
+        ...(hasPages.current && { footer, allRows }),
       })}`;
   });
 }

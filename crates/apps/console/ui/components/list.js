@@ -125,8 +125,9 @@ export async function allPages(load) {
  * Loads one page of a listing, and returns the buttons that turn it and a way to load all. Pages without rows are skipped.
  * @template {{nextPageToken: string}} Page @template Row
  * @param {(pageToken: string, signal: AbortSignal) => Promise<Page>} load @param {(page: Page) => Row[]} rowsOf
+ * @param {number} [pollMs]
  */
-export function usePages(load, rowsOf) {
+export function usePages(load, rowsOf, pollMs) {
   const [tokens, setTokens] = useState([""]);
   const query = useQuery(
     async (signal) => {
@@ -135,6 +136,7 @@ export function usePages(load, rowsOf) {
       return page;
     },
     [tokens],
+    pollMs,
   );
   const next = query.data?.nextPageToken;
   const footer = html`<footer>

@@ -47,6 +47,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
+    context.follows_reports::<v1::TrainingAssignment>(|_| training::FORMER_DAYS, |_, _| {});
     let mover = service.clone();
     context.move_text_with("move the titles of training", move || {
         let service = mover.clone();

@@ -161,8 +161,14 @@ async fn get(
 ) -> Result<v1::GetScorecardsResponse, Refusal> {
     let caller = principal(call)?;
     let config = service.context.routing_config()?;
-    let settings = service.context.store.settings::<v1::CoachingSettings>(SETTINGS_ID).await?.value;
-    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.context.now_ms())?;
+    let store = &service.context.store;
+    let now_ms = service.context.now_ms();
+    let current = store.settings::<v1::CoachingSettings>(SETTINGS_ID).await?.value;
+    let (name, _) = month(&request.month, &current.time_zone, now_ms)?;
+    let settings = settings::of_month(store, &name).await?;
+    let (month, wall_ms) = month(&name, &settings.time_zone, now_ms)?;
+
+    service.context.require_history_from(wall_ms.start)?;
     let figures = figures(service, wall_ms).await?;
     let mut scorecards = build(&config, &settings, figures.totals, figures.shares);
     let board = score::rank(&settings, &mut scorecards);

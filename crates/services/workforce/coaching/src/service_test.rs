@@ -358,3 +358,35 @@ async fn scorecards_are_refused_once_a_part_of_their_month_is_deleted() {
     fixture.clock.advance_ms(35 * DAY_MS + 1);
     assert_eq!(fixture.call("sue", request).await, Err(ErrorReason::NotAllowed));
 }
+
+#[tokio::test]
+async fn month_keeps_the_weights_with_which_it_ended() {
+    let fixture = Fixture::start();
+    let weigh_quality = async |weight| {
+        let read = fixture.call("root", v1::GetCoachingSettingsRequest {}).await.unwrap();
+        let quality = Some(v1::ScorecardGoal { weight, target: 85.0 });
+        let request = v1::SetCoachingSettingsRequest {
+            settings: Some(v1::CoachingSettings { quality, ..read.settings.unwrap() }),
+            revision: read.revision,
+            ..Default::default()
+        };
+        fixture.call("root", request).await.unwrap();
+    };
+    let score = async |month: &str| {
+        let request = v1::GetScorecardsRequest { month: month.to_owned(), ..Default::default() };
+        let seen = fixture.call(ANNA, request).await.unwrap();
+        (seen.month, seen.scorecards[0].score.unwrap())
+    };
+    let (first, _) = score("").await;
+
+    fixture.clock.advance_ms(62 * DAY_MS);
+    weigh_quality(75).await;
+    weigh_quality(0).await;
+    let (second, _) = score("").await;
+    fixture.clock.advance_ms(31 * DAY_MS);
+    weigh_quality(75).await;
+    assert_eq!(
+        [score(&first).await.1, score(&second).await.1, score("").await.1],
+        [90.0, 80.0, 95.0]
+    );
+}

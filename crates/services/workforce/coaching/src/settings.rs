@@ -1,4 +1,6 @@
 //! Stores the weights and targets of the scorecard.
+//!
+//! Invariant: a month keeps the settings with which it ended, because its scores can decide pay.
 
 use std::sync::Arc;
 
@@ -6,21 +8,23 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use service_kit::Stored;
+use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored};
 
 use crate::Service;
 use crate::score::{MEASURES, Unit};
+use crate::scorecards::month;
 use crate::v1::{self, CoachingSettings, ScorecardGoal};
 
 const TARGET_S_MAX: f64 = 86_400.0;
 
+/// The ID of the current settings. Replaced ones have their last month as an ID, which sorts before it.
 pub(crate) const SETTINGS_ID: &str = "default";
 
 impl service_kit::Settings for CoachingSettings {
     const KIND: &'static str = "coaching_settings";
 
     fn scope(&self) -> &str {
-        SETTINGS_ID
+        if self.last_month.is_empty() { SETTINGS_ID } else { &self.last_month }
     }
 
     fn defaults() -> Self {
@@ -35,6 +39,7 @@ impl service_kit::Settings for CoachingSettings {
             ranked_from_handled: 20,
             board_places: 5,
             time_zone: "UTC".to_owned(),
+            last_month: String::new(),
         }
     }
 }
@@ -67,6 +72,14 @@ fn validate(settings: &CoachingSettings) -> Result<(), Refusal> {
     zone(&settings.time_zone).map(drop)
 }
 
+/// Returns the settings of a month such as `2026-12`.
+pub(crate) async fn of_month(store: &Store, month: &str) -> Result<CoachingSettings, Refusal> {
+    let all = Scan::prefix(CoachingSettings::KIND, Order::Id, "");
+    let scan = Scan { start: month.to_owned(), limit: 1, ..all };
+    let found = store.scan::<CoachingSettings>(CONTROL_GROUP, scan).await?.items.pop();
+    Ok(Stored::or_defaults(found).value)
+}
+
 async fn get(service: &Service) -> Result<v1::GetCoachingSettingsResponse, Refusal> {
     let Stored { value, revision } = service.context.store.settings(SETTINGS_ID).await?;
     Ok(v1::GetCoachingSettingsResponse { settings: Some(value), revision })
@@ -77,10 +90,23 @@ async fn set(
     request: &v1::SetCoachingSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCoachingSettingsResponse, Refusal> {
-    let settings = &request.settings.clone().unwrap_or_default();
+    let given = request.settings.clone().unwrap_or_default();
+    let settings = &CoachingSettings { last_month: String::new(), ..given };
     validate(settings)?;
     let store = &service.context.store;
-    store.set_settings(call, &request.request_id, settings, request.revision).await?;
+    let rule = || async {
+        let mut writes = store.replace(settings, request.revision).await?;
+
+        // Only the first change in a month replaces the settings with which the month before ended.
+        let before = store.settings::<CoachingSettings>(SETTINGS_ID).await?.value;
+        let (_, current) = month("", &before.time_zone, service.context.now_ms())?;
+        let (last_month, _) = month("", &before.time_zone, current.start.saturating_sub(1))?;
+        if store.get::<CoachingSettings>(CONTROL_GROUP, &last_month).await?.is_none() {
+            writes.create(&CoachingSettings { last_month, ..before });
+        }
+        Ok((writes, ()))
+    };
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     let shown = store.read_back(get(service)).await?;
     Ok(v1::SetCoachingSettingsResponse { settings: shown.settings, revision: shown.revision })
 }

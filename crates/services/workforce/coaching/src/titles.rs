@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use service_kit::{
     CONTROL_GROUP, ResidentText, TrainingTitles, Transaction, ask_groups, conversation_cell,
@@ -51,11 +52,15 @@ impl Service {
     /// Gives assignments their own titles. One whose cell does not answer keeps the neutral title.
     pub(crate) async fn load_titles(&self, assignments: &mut [TrainingAssignment]) {
         let cells = BTreeSet::from_iter(assignments.iter().filter_map(|found| found.title_cell()));
-        let scan = ResidentText::held_by::<TrainingAssignment>();
-        let read = |cell| self.context.store.scan_values::<ResidentText>(cell, scan.clone());
+        let listed = &*assignments;
+        let read = |cell| {
+            let own = listed.iter().filter(|found| found.title_cell() == Some(cell));
+            let get = |found| self.context.store.get::<ResidentText>(cell, found);
+            try_join_all(Vec::from_iter(own.map(|found| found.training_id.as_str()).map(get)))
+        };
         let answers = ask_groups(&Vec::from_iter(cells), read).await;
 
-        let texts = answers.found.into_iter().flatten();
+        let texts = answers.found.into_iter().flatten().flatten().map(|stored| stored.value);
         let mut titles = BTreeMap::from_iter(texts.map(|text| (text.id, text.values.concat())));
         for assignment in assignments {
             if let Some(title) = titles.remove(&assignment.training_id) {

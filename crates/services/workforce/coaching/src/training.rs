@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{exhausted, field_invalid, not_found};
 use requests::limits::PageLimits;
@@ -14,16 +14,22 @@ use requests::validate;
 use requests::visibility::may_qualify;
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::{
-    CONTROL_GROUP, Coaching, DAY_MS, Entity as _, Event, Reference, Run, Stored, TrainingTask,
-    Transaction, merge_runs, not_allowed, principal,
+    CONTROL_GROUP, Coaching, DAY_MS, DataClass, Entity as _, Event, Order, Reference, Run, Scan,
+    Stored, TrainingTask, Transaction, merge_runs, not_allowed, principal, scan_below,
 };
 use types::routing_config::{Level, RoutingConfig};
 
 use crate::v1::{self, TrainingAssignment, TrainingState};
 use crate::{Service, may_see, plans, require_agent, require_supervisor};
 
-const RETENTION_MS: u64 = 400 * DAY_MS;
-const ASSIGNMENTS_MAX: usize = 20_000;
+/// The days for which release 0.3.0 kept an assignment.
+pub(crate) const FORMER_DAYS: u32 = 400;
+const DUE_MS_MAX: u64 = 400 * DAY_MS;
+const UNFINISHED_MAX: usize = 20_000;
+/// The start of the positions of unfinished assignments.
+const UNFINISHED: &str = "1/";
+/// The pages that one call reads to find assignments that the caller may see.
+const LIST_PAGES: usize = 20;
 const PAGE: PageLimits = PageLimits { default: 1_000, max: 1_000 };
 const ID_BYTES_MAX: usize = 64;
 const TITLE_BYTES_MAX: usize = 300;
@@ -31,10 +37,32 @@ const TITLE_BYTES_MAX: usize = 300;
 service_kit::entity!(|assignment| TrainingAssignment {
     kind: "training",
     id: assignment.training_id.clone(),
-    expires_at_ms: assignment.changed_wall_ms + RETENTION_MS,
+    index_keys: {
+        let key = |agent| list_prefix(agent) + &assignment.position();
+        vec![key(""), key(&assignment.agent)]
+    },
+    expires_at_ms: if assignment.is_finished() {
+        DataClass::Operations.expiry(assignment.changed_wall_ms)
+    } else {
+        0
+    },
 });
 
+/// Returns the prefix of the index keys of one agent's assignments, or of all if `agent` is empty.
+fn list_prefix(agent: &str) -> String {
+    format!("list/{agent}/")
+}
+
 impl TrainingAssignment {
+    /// Returns a text by which the list descends: the unfinished first, and then the latest finished.
+    fn position(&self) -> String {
+        if self.is_finished() {
+            format!("0/{:013}/{}", self.changed_wall_ms, self.training_id)
+        } else {
+            format!("{UNFINISHED}{}", self.training_id)
+        }
+    }
+
     fn is_finished(&self) -> bool {
         matches!(self.state(), TrainingState::Completed | TrainingState::Canceled)
     }
@@ -57,6 +85,16 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 });
 
 impl Service {
+    /// Returns a scan that finds all unfinished assignments. Until those of release 0.3.0 are
+    /// converted, it also finds the others.
+    fn unfinished_scan(&self) -> Scan {
+        if self.context.is_converted::<TrainingAssignment>() {
+            Scan::prefix(TrainingAssignment::KIND, Order::IndexKey, &(list_prefix("") + UNFINISHED))
+        } else {
+            Scan::prefix(TrainingAssignment::KIND, Order::Id, "")
+        }
+    }
+
     /// Validates a new assignment, and returns the transaction that creates it.
     async fn create(
         &self,
@@ -73,7 +111,7 @@ impl Service {
         if !(5..=480).contains(&task.minutes) {
             return Err(field_invalid("minutes", "must be from 5 to 480"));
         }
-        if task.due_wall_ms > self.context.now_ms() + RETENTION_MS {
+        if task.due_wall_ms > self.context.now_ms() + DUE_MS_MAX {
             return Err(field_invalid("due_wall_ms", "must be within 400 days"));
         }
         if let Some(raises) = &raises
@@ -84,9 +122,10 @@ impl Service {
                 "must be a skill in the routing configuration",
             ));
         }
-        let usage = self.context.store.local_control().0.usage_of(TrainingAssignment::KIND);
-        if usage.records >= ASSIGNMENTS_MAX as u64 {
-            return Err(exhausted("training assignments", ASSIGNMENTS_MAX));
+        if self.context.store.local_control().0.count_scan(&self.unfinished_scan())
+            >= UNFINISHED_MAX
+        {
+            return Err(exhausted("unfinished training assignments", UNFINISHED_MAX));
         }
         let assignment = TrainingAssignment {
             training_id: task.id,
@@ -150,11 +189,30 @@ async fn list(
 ) -> Result<v1::ListTrainingResponse, Refusal> {
     let caller = principal(call)?;
     let config = service.context.routing_config()?;
-    let mut assignments = service.read_all::<TrainingAssignment>().await?;
-    assignments.retain(|assignment| request.agent.is_empty() || assignment.agent == request.agent);
-    assignments.retain(|assignment| may_see(&config, caller, &assignment.agent));
-    let run = Run::sorted(assignments, |found| found.training_id.clone(), &request.page_token);
-    let (mut assignments, next_page_token) = merge_runs(vec![run], PAGE.size(request.page_size));
+    let size = PAGE.size(request.page_size);
+    let is_listed = |assignment: &TrainingAssignment| {
+        (request.agent.is_empty() || assignment.agent == request.agent)
+            && may_see(&config, caller, &assignment.agent)
+    };
+
+    let run = if service.context.is_converted::<TrainingAssignment>() {
+        let agent = if caller.role() == Role::Agent { &caller.agent } else { &request.agent };
+        let prefix = list_prefix(agent);
+        let all = Scan::prefix(TrainingAssignment::KIND, Order::IndexKey, &prefix);
+        let scan = Scan { reverse: true, limit: size as u32, ..all };
+        let scan = scan_below(&scan, &prefix, &request.page_token);
+        let select = |assignment| Some(assignment).filter(is_listed);
+        let store = &service.context.store;
+        store
+            .scan_run(CONTROL_GROUP, scan, LIST_PAGES, TrainingAssignment::position, select)
+            .await?
+    } else {
+        let mut all = service.read_all::<TrainingAssignment>().await?;
+        all.retain(is_listed);
+        Run::sorted(all, TrainingAssignment::position, &request.page_token)
+    };
+
+    let (mut assignments, next_page_token) = merge_runs(vec![run], size);
     service.load_titles(&mut assignments).await;
     Ok(v1::ListTrainingResponse { assignments, next_page_token })
 }
@@ -287,9 +345,9 @@ impl Coaching for Service {
     }
 
     fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
-        let all = self.context.store.local_control().all::<TrainingAssignment>()?;
-        let all = all.into_iter().map(|stored| stored.value);
-        let open = all.filter(|assignment| assignment.state() == TrainingState::Open);
+        let control = self.context.store.local_control();
+        let all = control.scan_values::<TrainingAssignment>(self.unfinished_scan())?;
+        let open = all.into_iter().filter(|assignment| assignment.state() == TrainingState::Open);
         let task = |assignment: TrainingAssignment| TrainingTask {
             id: assignment.training_id,
             agent: assignment.agent,
