@@ -86,7 +86,6 @@ export const LIMITS = {
   "quality.QualitySettings.appeal_days.max": 90,
   "quality.QualitySettings.backlog_max.max": 1000,
   "quality.QualitySettings.low_csat_max.max": 4,
-  "quality.QualitySettings.retention_days.max": 1825,
   "quality.ReviewForm.questions.items": 30,
   "quality.ReviewQuestion.weight.max": 100,
   "quality.ScoreReviewRequest.comments.items": 20,

@@ -34,10 +34,7 @@ const groups = () => [
   },
   {
     title: t("deadlines"),
-    fields: [
-      amount("appealDays", 1, LIMITS["quality.QualitySettings.appeal_days.max"]),
-      amount("retentionDays", 90, LIMITS["quality.QualitySettings.retention_days.max"]),
-    ],
+    fields: [amount("appealDays", 1, LIMITS["quality.QualitySettings.appeal_days.max"])],
   },
 ];
 

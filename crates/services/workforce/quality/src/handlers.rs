@@ -9,8 +9,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied};
 use requests::validate;
 use service_kit::{
-    Address, DAY_MS, Entity as _, RequestFacts, Stored, TrainingTask, Transaction, agent_profile,
-    not_allowed, principal,
+    Address, DataClass, Entity as _, RequestFacts, Stored, TrainingTask, Transaction,
+    agent_profile, not_allowed, principal,
 };
 
 use crate::Reviews;
@@ -94,7 +94,6 @@ impl Reviews {
     ) -> Result<R, Refusal> {
         let caller = principal(call)?;
         let cell = model::locate(id)?.0;
-        let retention_ms = u64::from(self.settings()?.retention_days) * DAY_MS;
         let attempt = || async {
             let (mut review, read) = self.read(caller, id).await?;
             let mut customer_key = read.value.customer_key.clone();
@@ -104,12 +103,13 @@ impl Reviews {
                 writes.event(review.event(kind, caller));
             }
             review.revision = self.context.store.era().next(review.revision);
-            let kept_ms = if review.evaluations.is_empty() { UNTOUCHED_MS } else { retention_ms };
-            let record = StoredReview {
-                review: Some(review),
-                customer_key,
-                expires_wall_ms: self.context.now_ms() + kept_ms,
+            let now_ms = self.context.now_ms();
+            let expires_wall_ms = if review.evaluations.is_empty() {
+                now_ms + UNTOUCHED_MS
+            } else {
+                DataClass::Operations.expiry(now_ms)
             };
+            let record = StoredReview { review: Some(review), customer_key, expires_wall_ms };
             writes.update(&read, &record);
             Ok((writes, response))
         };

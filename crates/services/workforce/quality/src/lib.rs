@@ -7,6 +7,7 @@
 //! | `sampling` | The worker that selects conversations. |
 //! | `handlers`, `listing`, `settings` | The RPCs, and the scores that `coaching` reads. |
 //! | `personal_data` | Export and erasure. |
+//! | `retention` | The conversion of reviews that had their own period. |
 //! | `export_table` | The table of the scheduled data export. |
 //!
 //! A conversation has at most one review and one calibration. Each is one record in the
@@ -20,6 +21,7 @@ mod model;
 #[cfg(test)]
 mod model_test;
 mod personal_data;
+mod retention;
 mod sampling;
 #[cfg(test)]
 mod service_test;
@@ -40,6 +42,7 @@ struct Reviews {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     service_kit::use_links!(registry, context.links, [coaching, tickets]);
+    retention::register(context);
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Reviews { context, staff });

@@ -8,10 +8,11 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
-use service_kit::testing::{FixedStaff, MemoryTickets, set_retention};
+use service_kit::testing::{FixedStaff, MemoryTickets, put_with_former_period, set_retention};
 use service_kit::{Address, Coaching, DAY_MS, DataSubject, Redaction, Retention, TrainingTask};
 use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 
+use crate::stored::StoredReview;
 use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
 use crate::v1::{self, QualityReview, QualitySettings, ReviewReason, ReviewState};
 
@@ -401,6 +402,35 @@ async fn review_lasts_as_long_as_reports() {
     set_retention(&fixture.context.store, &periods).await;
     fixture.pass(0).await;
     assert_eq!(fixture.list("sue").await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn review_of_the_previous_release_keeps_its_period_although_that_of_reports_is_shorter() {
+    let fixture = Fixture::start();
+    let store = &fixture.context.store;
+    set_retention(store, &Retention { report_days: 30, ..Retention::default() }).await;
+    fixture.submit(ID, Yes).await;
+    let mut old = store.existing::<StoredReview>(1, ID).await.unwrap().value;
+    old.expires_wall_ms = fixture.context.now_ms() + 400 * DAY_MS;
+    put_with_former_period(store, 1, &old, |_| {}).await;
+    tokio::time::sleep(std::time::Duration::from_secs(70)).await;
+
+    fixture.pass(399 * DAY_MS).await;
+    assert_eq!(fixture.list("sue").await.len(), 1);
+    set_retention(store, &Retention { report_days: 500, ..Retention::default() }).await;
+    fixture.pass(100 * DAY_MS).await;
+    assert_eq!(fixture.list("sue").await.len(), 1);
+    fixture.pass(2 * DAY_MS).await;
+    assert_eq!(fixture.list("sue").await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_period_of_reviews_can_be_omitted_but_not_changed() {
+    let fixture = Fixture::start();
+    let settings = QualitySettings { retention_days: 90, ..QualitySettings::initial() };
+    let request = v1::SetQualitySettingsRequest { settings: Some(settings), ..Default::default() };
+    assert_eq!(fixture.refusal("root", request).await, ErrorReason::FieldInvalid);
+    fixture.configure(|settings| settings.retention_days = 0).await;
 }
 
 #[tokio::test(start_paused = true)]

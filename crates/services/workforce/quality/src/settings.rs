@@ -5,13 +5,13 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
-use service_kit::{is_unlimited, principal};
+use service_kit::{is_unlimited, principal, require};
 
 use crate::Reviews;
 use crate::stored::StoredQualitySettings;
 use crate::v1::{self, QualitySettings};
 
-const SETTINGS_ID: &str = "settings";
+pub(crate) const SETTINGS_ID: &str = "settings";
 
 impl service_kit::Settings for StoredQualitySettings {
     const KIND: &'static str = "quality_settings";
@@ -60,8 +60,14 @@ async fn set(
     given.check()?;
     // If these are not the settings that the caller has read, the write fails.
     let previous = store.settings::<StoredQualitySettings>(SETTINGS_ID).await?.value;
-    let mut settings = given.clone();
-    settings.set_versions(&previous.settings.unwrap_or_default());
+    let previous = previous.settings.unwrap_or_default();
+    require(
+        [0, previous.retention_days].contains(&given.retention_days),
+        "settings.retention_days",
+        "cannot be changed, because reviews have the retention period of reports",
+    )?;
+    let mut settings = QualitySettings { retention_days: previous.retention_days, ..given.clone() };
+    settings.set_versions(&previous);
     let record = StoredQualitySettings { settings: Some(settings) };
     store.set_settings(call, &request.request_id, &record, request.revision).await?;
     let shown = store.read_back(get(service)).await?;
