@@ -18,18 +18,16 @@ use requests::errors::{is_transient, outcome_unknown};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, HOUR_MS, MINUTE_MS,
-    PersonalData, Redaction, Scan, Snapshot, Stored, Timer, Transaction, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS,
+    MINUTE_MS, PersonalData, Redaction, Scan, Snapshot, Stored, Timer, Transaction, locales,
 };
 
 use crate::notices::{self, VisibleIncident};
 use crate::stored::{Affected, IncidentRecord, Sighting, Sweep};
 use crate::{Service, follow_up, model, texts, with_leader_timeout};
 
-/// How long an affected customer is kept, in milliseconds.
-pub(crate) const RETENTION_MS: u64 = 90 * DAY_MS;
-/// The number of affected customers in a cell, of all incidents, at which the feed adds no more.
-const RECORDS_MAX: u64 = 500_000;
+/// The days for which release 0.3.0 kept an affected customer.
+pub(crate) const FORMER_DAYS: u32 = 90;
 /// The number of conversations that one round of a sweep reads.
 const SWEEP_PAGE_SIZE: u32 = 500;
 const SWEEP_CONCURRENCY: usize = 16;
@@ -58,7 +56,7 @@ service_kit::entity!(|affected| Affected {
         (!affected.person.is_empty()).then(key).into_iter().collect()
     },
     due_at_ms: affected.send_wall_ms,
-    expires_at_ms: affected.wall_ms + RETENTION_MS,
+    expires_at_ms: DataClass::Operations.expiry(affected.wall_ms),
 });
 
 service_kit::entity!(|sighting| Sighting {
@@ -109,10 +107,7 @@ pub(crate) fn handle_event(
         seen.is_during(&shown.record) && shown.record.covers(view.config.as_deref(), account, queue)
     };
     let is_relevant = moved || view.incidents.iter().any(concerns);
-    if !is_relevant
-        || fact("synthetic").is_some()
-        || records.0.usage_of(Affected::KIND).records >= RECORDS_MAX
-    {
+    if !is_relevant || fact("synthetic").is_some() {
         return Ok(());
     }
     if let Some(earlier) = writes.latest::<Sighting>(records, &seen.id())? {

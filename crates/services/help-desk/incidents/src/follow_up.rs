@@ -13,7 +13,7 @@ use service_kit::{
     Transaction, locales,
 };
 
-use crate::affected::{RETENTION_MS, identity_key};
+use crate::affected::identity_key;
 use crate::stored::{Affected, IncidentRecord, Mailing};
 use crate::v1::FollowUpState;
 use crate::{Service, model, overrides, texts};
@@ -23,12 +23,14 @@ const SPACING_MS: u64 = 100;
 /// The time over which the messages of one page are sent.
 const PAGE_SPAN_MS: u64 = PAGE_ITEMS as u64 * SPACING_MS;
 const PAGE_ITEMS: u32 = 50;
+/// How long a mailing waits for customers who are recorded late, in milliseconds.
+const MAILING_MS: u64 = 91 * DAY_MS;
 
 service_kit::entity!(|mailing| Mailing {
     kind: "incident_mailing",
     id: model::record_id(mailing.incident),
     due_at_ms: mailing.due_wall_ms,
-    expires_at_ms: mailing.wall_ms + RETENTION_MS + DAY_MS,
+    expires_at_ms: mailing.wall_ms + MAILING_MS,
 });
 
 /// Copies a pending follow-up to the cells, once the list of customers is complete. Returns true if

@@ -69,6 +69,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
                 .then(|| format!("incident {id} covers the site: change its scope, or resolve it"))
         },
     );
+    context.follows_reports::<stored::IncidentRecord>(|_| model::FORMER_DAYS, |_, _| {});
+    context.follows_reports::<stored::Affected>(|_| affected::FORMER_DAYS, |_, _| {});
     let service =
         Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;

@@ -2,14 +2,14 @@
 
 use proto_api::v1::Refusal;
 use requests::errors::{field_invalid, not_found};
-use service_kit::{CONTROL_GROUP, DAY_MS, Entity, Order, Scan, Store, Stored, account_config};
+use service_kit::{CONTROL_GROUP, DataClass, Entity, Order, Scan, Store, Stored, account_config};
 use types::routing_config::RoutingConfig;
 
 use crate::stored::{Counter, EntryRecord, IncidentRecord, ScriptRecord, Source};
 use crate::v1::{self, IncidentDetails, IncidentScope, IncidentState};
 
-/// How long a resolved incident is kept, in milliseconds.
-const RETENTION_MS: u64 = 365 * DAY_MS;
+/// The days for which release 0.3.0 kept a resolved incident.
+pub(crate) const FORMER_DAYS: u32 = 365;
 /// The prefixes of the index keys. The incident's number or the time of its resolution follows.
 pub(crate) const ACTIVE: &str = "list/1/";
 pub(crate) const RESOLVED: &str = "list/0/";
@@ -79,6 +79,11 @@ service_kit::entity!(|incident| IncidentRecord {
     due_at_ms: {
         let work = incident.has_work().then_some(incident.work_wall_ms.max(1));
         work.into_iter().chain(incident.deadline_ms()).min().unwrap_or(0)
+    },
+    expires_at_ms: if incident.state() == IncidentState::Resolved && !incident.has_work() {
+        DataClass::Operations.expiry(incident.resolved_wall_ms)
+    } else {
+        0
     },
 });
 
@@ -163,13 +168,12 @@ impl IncidentRecord {
             || self.steps.iter().any(|step| !step.is_done)
     }
 
-    /// Returns when the incident opens, resolves or is deleted by itself.
+    /// Returns when the incident opens or resolves by itself.
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
         let details = self.details.as_ref()?;
         let at_ms = match self.state() {
             IncidentState::Scheduled => details.starts_wall_ms,
             IncidentState::Open => details.ends_wall_ms,
-            IncidentState::Resolved if !self.has_work() => self.resolved_wall_ms + RETENTION_MS,
             _ => 0,
         };
         (at_ms > 0).then_some(at_ms)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{CONTROL_GROUP, Entity, RetryPolicy, Stored, Timer, Transaction};
+use service_kit::{CONTROL_GROUP, DataClass, Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::edit::Edit;
 use crate::model::{self, part_id};
@@ -23,9 +23,8 @@ impl Timer for IncidentTimer {
         IncidentRecord::KIND
     }
 
-    fn deletes(&self, due: &Record) -> bool {
-        Stored::<IncidentRecord>::decode(due)
-            .is_ok_and(|due| due.value.state() == IncidentState::Resolved && !due.value.has_work())
+    fn cascades(&self) -> bool {
+        true
     }
 
     /// Lets one incident at a time pause or resume queues, because incidents share their pauses.
@@ -48,7 +47,10 @@ impl Timer for IncidentTimer {
             return Ok(());
         }
         let deadline_ms = found.value.deadline_ms();
-        let writes = if deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
+        // An incident with an expiry has no timer, so only the end of its period fires this.
+        let writes = if DataClass::Operations.owns(due.expires_at_ms) {
+            deletion(&found)
+        } else if deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
             meet_deadline(service, found).await?
         } else {
             work(service, &found.value).await?
@@ -62,24 +64,27 @@ async fn meet_deadline(
     found: Stored<IncidentRecord>,
 ) -> Result<Transaction, Refusal> {
     let mut edit = Edit::of(service, found, None);
-    match edit.record.state() {
-        IncidentState::Scheduled => edit.open(&service.context.store, "As scheduled.").await?,
-        IncidentState::Open => edit.resolve("The scheduled end was reached."),
-        _ => {
-            let record = edit.record;
-            let mut writes = edit.writes;
-            for position in 1..=record.entries {
-                writes.delete::<EntryRecord>(&part_id(record.number, position));
-            }
-            for &version in &record.script_versions {
-                writes.delete::<ScriptRecord>(&part_id(record.number, version));
-            }
-            writes.delete::<IncidentRecord>(&record.id());
-            tracing::info!(incident = record.number, "retention is deleting an incident");
-            return Ok(writes);
-        }
+    if edit.record.state() == IncidentState::Scheduled {
+        edit.open(&service.context.store, "As scheduled.").await?;
+    } else {
+        edit.resolve("The scheduled end was reached.");
     }
     Ok(edit.finish())
+}
+
+/// Returns the writes that delete an incident with its timeline and its scripts.
+fn deletion(found: &Stored<IncidentRecord>) -> Transaction {
+    let record = &found.value;
+    let mut writes = Transaction::default();
+    for position in 1..=record.entries {
+        writes.delete::<EntryRecord>(&part_id(record.number, position));
+    }
+    for &version in &record.script_versions {
+        writes.delete::<ScriptRecord>(&part_id(record.number, version));
+    }
+    writes.require_unchanged(found).delete::<IncidentRecord>(&record.id());
+    tracing::info!(incident = record.number, "retention is deleting an incident");
+    writes
 }
 
 /// Does one round of background work, and returns the writes that record its progress.

@@ -11,7 +11,7 @@ use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::refusal;
 use requests::methods::Handlers;
-use service_kit::testing::{FixedStaff, MemoryChannels, set_retention};
+use service_kit::testing::{FixedStaff, MemoryChannels, put_with_former_period, set_retention};
 use service_kit::{
     Address, ChannelInfo, ClusterNode, CustomerProfile, Customers, DAY_MS, DataSubject, Event,
     Retention, Snapshot,
@@ -20,7 +20,7 @@ use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_
 use tokio::time::{Instant, sleep};
 use types::routing_config::{Pool, Requirement};
 
-use crate::stored::{Affected, EntryRecord, ReinforcementRecord};
+use crate::stored::{Affected, EntryRecord, IncidentRecord, ReinforcementRecord};
 use crate::texts::Texts;
 use crate::v1::*;
 
@@ -565,6 +565,26 @@ async fn incident_and_its_affected_customers_last_as_long_as_reports() {
     assert_eq!(Snapshot(fixture.memory.groups[2].records()).all::<Affected>().unwrap(), []);
     let entries = fixture.context.store.local_control().all::<EntryRecord>();
     assert_eq!((fixture.states().await, entries.unwrap()), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_of_the_previous_release_does_not_delete_an_incident() {
+    let fixture = Fixture::start();
+    let id = fixture.open(details(QUEUE)).await;
+    fixture.resolve(&id).await;
+    let store = &fixture.context.store;
+    let old = store.local_control().all::<IncidentRecord>().unwrap().remove(0).value;
+    let as_before = |record: &mut records::Record| {
+        record.due_at_ms = old.resolved_wall_ms + 365 * DAY_MS;
+        record.expires_at_ms = 0;
+    };
+    put_with_former_period(store, 0, &old, as_before).await;
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.states().await, [IncidentState::Resolved]);
+
+    set_retention(store, &Retention { report_days: 800, ..Retention::default() }).await;
+    fixture.pass(0).await;
+    assert_eq!(fixture.states().await, []);
 }
 
 #[tokio::test(start_paused = true)]
