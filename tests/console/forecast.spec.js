@@ -33,11 +33,13 @@ test("a planner forecasting a new queue", async ({ page, cluster, team }) => {
     await expect(page.getByRole("region", { name: "Past accuracy" })).toContainText("0% error (WAPE)");
     await button(page, "Next week").click();
     await button(page, "Next week").click();
-    await expect(monday).toHaveText(["200", "–", "3:00", "14", "14", ""]);
+    await expect(monday).toHaveText(["200", "–", "3:00", "4", "4", ""]);
   });
 
   await test.step("shrinkage raises the requirement", async () => {
     await button(page, "Staffing settings").click();
+    await expect(dialog.getByLabel("Conversations at once")).toHaveAttribute("placeholder", "4.0");
+    await dialog.getByLabel("Conversations at once").fill("1");
     await dialog.getByLabel("Shrinkage (%)").fill("30");
     await expectAccessible(page, "forecast-staffing");
     await button(dialog, "Save").click();
@@ -59,5 +61,15 @@ test("a planner forecasting a new queue", async ({ page, cluster, team }) => {
     await expect(monday.first()).toHaveText("80");
     await expect(monday.last()).toHaveText("Spring saleOverride");
     await expectAccessible(page, "forecast");
+  });
+
+  await test.step("a replacement is confirmed with the count, and needs rows", async () => {
+    await button(page, "Import history").click();
+    await dialog.getByLabel("Delete earlier imports").check();
+    await upload("");
+    await expect(dialog).toContainText("This permanently deletes 31 imported days.");
+    await expectAccessible(page, "forecast-replace");
+    await button(dialog, "Delete earlier imports").click();
+    await expect(dialog.getByRole("alert")).toContainText("no rows of data");
   });
 });

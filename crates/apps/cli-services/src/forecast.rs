@@ -6,6 +6,7 @@ use clap::Args;
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
 use forecasting::v1 as api;
 
 use crate::command::{Command, command, group, standalone, with_args};
@@ -159,12 +160,29 @@ struct ImportArgs {
     /// File with the header `time,contacts[,handle_seconds]` or `date,00:00,00:30,...`.
     #[arg(required_unless_present = "replace")]
     file: Option<PathBuf>,
-    /// Delete the earlier imports of the same kind of work.
+    /// Delete the earlier imports of the same kind of work, after a confirmation. Without a file, this
+    /// only deletes.
     #[arg(long)]
     replace: bool,
     /// The file counts deferred work, such as email. A queue that gets only email implies this.
     #[arg(long)]
     deferred: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn confirm_replacement(
+    conn: &CliConnection,
+    import: &api::ImportForecastHistoryRequest,
+    assume_yes: bool,
+) -> Result<(), CliError> {
+    let queue = &import.queue;
+    let stored = conn.client.call(api::GetForecastSettingsRequest { queue: queue.clone() }).await?;
+    let days = if import.deferred { stored.imported_deferred_days } else { stored.imported_days };
+    let unit = if days == 1 { "day" } else { "days" };
+    let question = format!("Permanently delete {days} {unit} of imported history of {queue}?");
+    Terminal::detect().confirm(&question, assume_yes)
 }
 
 async fn import(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliError> {
@@ -174,7 +192,12 @@ async fn import(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliError
         csv: read(args.file.as_deref())?,
         replace: args.replace,
         deferred: args.deferred,
+        delete_only: args.file.is_none(),
     };
+    if request.replace {
+        confirm_replacement(conn, &request, args.yes).await?;
+    }
+
     conn.show(request, |done| {
         outln!(
             "days in the file: {}\nduplicate rows: {}\nrows spread over half hours: {}\n\

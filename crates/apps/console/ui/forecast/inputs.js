@@ -3,7 +3,7 @@
 import { Dialog } from "../components/dialog.js";
 import { field } from "../components/draft.js";
 import { Checkbox, Field } from "../components/field.js";
-import { showDialog, showForm } from "../components/form-dialogs.js";
+import { confirmAction, showDialog, showForm } from "../components/form-dialogs.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
@@ -44,7 +44,7 @@ export function editStaffing(inputs) {
         step: "any",
         placeholder:
           inputs.stored.settings?.staffing?.[name] === undefined
-            ? inputs.forecast.staffing?.[name]?.toFixed(0)
+            ? inputs.forecast.staffing?.[name]?.toFixed(name === "concurrency" ? 1 : 0)
             : undefined,
       },
     });
@@ -117,20 +117,29 @@ function editList(inputs, name, day) {
 
 /** @param {Inputs} inputs */
 export function importHistory({ queue, reload }) {
-  /** @param {{file?: unknown, replace?: string, deferred?: string}} values */
-  async function submit({ file, replace, deferred }) {
-    const csv = file instanceof File ? await file.text() : "";
+  /** @param {{csv: string, replace: boolean, deferred: boolean, deleteOnly: boolean}} request */
+  async function send(request) {
     const done = await connection.call("ForecastService/ImportForecastHistory", {
       requestId: newId(),
       queue,
-      csv,
-      replace: !!replace,
-      deferred: !!deferred,
+      ...request,
     });
     const imported = t("imported", { days: done.days, duplicates: done.duplicateRows });
     toast(done.spreadRows > 0 ? `${imported} ${t("spreadRows", { rows: done.spreadRows })}` : imported);
     if (done.nearlyEmptyTimes.length > 0) toast(t("nearlyEmpty", { times: done.nearlyEmptyTimes.join(", ") }), "bad");
     reload();
+  }
+  /** @param {{file?: unknown, replace?: string, deferred?: string}} values */
+  async function submit({ file, replace, deferred }) {
+    // A form has a nameless file if none was chosen.
+    const hasFile = file instanceof File && file.name !== "";
+    const csv = hasFile ? await file.text() : "";
+    const request = { csv, replace: !!replace, deferred: !!deferred, deleteOnly: !!replace && !hasFile };
+    if (!replace) return send(request);
+
+    const stored = await connection.call("ForecastService/GetForecastSettings", { queue });
+    const count = deferred ? stored.importedDeferredDays : stored.importedDays;
+    confirmAction(t("replace"), t("replaceText", { count }), t("replace"), () => send(request));
   }
   showDialog(
     (

@@ -12,7 +12,7 @@ use crate::series::{self, Day, DayHistory, SLOT_MINUTES, SLOTS, Series, Slots, t
 use crate::stored::ImportedDay;
 
 /// With the limits on values, this many days fit in one record of 256 KiB.
-pub(crate) const DAYS_MAX: usize = 800;
+const DAYS_MAX: usize = 800;
 pub(crate) const CONTACTS_MAX: f64 = 100_000.0;
 pub(crate) const HANDLE_S_MAX: f64 = 14_400.0;
 /// The most days in one file, which bounds the memory that it takes.

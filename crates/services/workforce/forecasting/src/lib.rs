@@ -13,6 +13,7 @@
 //! Forecasts are not stored. Every node computes them from the history and the settings.
 
 mod backtest;
+mod concurrency;
 mod import;
 #[cfg(test)]
 mod import_test;

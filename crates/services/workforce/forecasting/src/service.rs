@@ -13,21 +13,21 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, permission_denied, refusal};
 use service_kit::{
-    BusinessTime, CONTROL_GROUP, DAY_MS, Event, Forecasts, HistoryRows, QueueDemand, QueueNeed,
-    RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, allows, not_allowed,
-    principal, queue_config, queue_hours, staffs,
+    BusinessTime, CONTROL_GROUP, DAY_MS, Dimension, Event, Forecasts, HistoryRows, MeasureQuery,
+    MeasureRow, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Registry, ServiceContext,
+    Transaction, allows, not_allowed, principal, queue_config, queue_hours, require, staffs,
 };
 use tokio::sync::Semaphore;
 use types::ids::{ChannelId, QueueId};
 use types::routing_config::{RoutingConfig, ServiceLevel};
 
-use crate::import;
 use crate::outlook::Outlook;
 use crate::series::{self, SLOT_MS, Series};
 use crate::settings::{self, PATIENCE_S_MAX, WITHIN_S_MAX};
 use crate::stored::{ImportedHistory, QueueSettings};
 use crate::v1::{self, ForecastSettings, StaffingSettings};
 use crate::workload::Workload;
+use crate::{concurrency, import};
 
 const RANGE_DAYS_MAX: u32 = 35;
 const HISTORY_DAYS: u64 = 399;
@@ -92,6 +92,7 @@ pub(crate) struct Forecaster {
     context: ServiceContext,
     demand: Cache<QueueDemand>,
     waits: Cache<RegionWaits>,
+    handled: Cache<MeasureRow>,
     jobs: Semaphore,
 }
 
@@ -106,6 +107,8 @@ struct Profile {
     /// The target for a reply to its mail, in seconds.
     reply_within_s: f64,
     hours: BusinessTime,
+    /// The conversations that routing gives its agents at once.
+    concurrency: f64,
 }
 
 /// Adds the service to a node.
@@ -115,8 +118,10 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         context: context.clone(),
         demand: Cache::default(),
         waits: Cache::default(),
+        handled: Cache::default(),
         jobs: Semaphore::new(JOBS_MAX),
     });
+    context.outlives_former_period::<ImportedHistory>(|history| history.expires_wall_ms = 0);
     context.links.forecasts.set(&(service.clone() as _));
     registry.serve(&v1::SCHEMA, &[declare], service);
 }
@@ -169,10 +174,10 @@ fn shared_queues(config: &RoutingConfig, queue: &str) -> Vec<(String, f64)> {
 }
 
 impl Profile {
-    /// Returns the queue's own target in seconds, without those of its regions.
-    fn threshold_s(&self) -> f64 {
+    /// Returns true if the queue's own target, without those of its regions, defers all of its work.
+    fn can_all_wait(&self) -> bool {
         let given = self.settings.staffing.and_then(|staffing| staffing.within_s);
-        given.unwrap_or(self.service_level.threshold_ms as f64 / 1e3)
+        given.unwrap_or(self.service_level.threshold_ms as f64 / 1e3) >= erlang::DEFERRED_S_MIN
     }
 
     /// Returns the staffing assumptions, with those that follow from the queue and its regions.
@@ -189,6 +194,7 @@ impl Profile {
             target_percent: (given.target_percent).or(Some(target_percent.clamp(1.0, 99.9))),
             within_s: given.within_s.or(Some(within_s.clamp(0.0, WITHIN_S_MAX))),
             patience_s: given.patience_s.or(patience_s),
+            concurrency: given.concurrency.or(Some(self.concurrency)),
             ..given
         }
     }
@@ -219,7 +225,7 @@ impl Profile {
 
     fn workload(self, demand: &HistoryRows<QueueDemand>, now_ms: u64) -> Result<Workload, Refusal> {
         let staffing = settings::staffing_model(&self.staffing())?;
-        let can_all_wait = self.threshold_s() >= erlang::DEFERRED_S_MIN;
+        let can_all_wait = self.can_all_wait();
         let (mut live, mut mail) = self.series(&demand.rows, can_all_wait);
         let (today, _) = series::position(series::local_time(&self.zone, now_ms));
         series::fill_short_gaps(&mut live, today);
@@ -344,7 +350,27 @@ impl Forecaster {
             imported_mail,
             reply_within_s: (target_ms as f64 / 1e3).min(WITHIN_S_MAX),
             hours: BusinessTime(queue_hours(&config, queue)),
+            concurrency: 1.0,
         })
+    }
+
+    /// Returns how many conversations routing gives a queue's agents at once.
+    async fn concurrency(&self, queue: &str, has_mail: bool) -> Result<f64, Refusal> {
+        let now_ms = self.context.now_ms();
+        let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
+        let query = MeasureQuery {
+            wall_ms: end_ms.saturating_sub(28 * DAY_MS)..end_ms,
+            group_by: vec![Dimension::Queue, Dimension::Channel],
+            ..MeasureQuery::default()
+        };
+        let history = self.context.links.history.get()?;
+        let (handled, _) = self.handled.get("", now_ms, history.measures(&query)).await?;
+
+        let config = self.context.routing_config()?;
+        let queue = queue.to_owned();
+        Ok(self
+            .compute(move || concurrency::of_queue(&config, &queue, &handled.rows, has_mail))
+            .await)
     }
 
     /// Gathers a queue's inputs, and runs `job` on them on the compute pool.
@@ -353,7 +379,8 @@ impl Forecaster {
         queue: &str,
         job: impl FnOnce(Workload) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let profile = self.profile(queue).await?;
+        let mut profile = self.profile(queue).await?;
+        profile.concurrency = self.concurrency(queue, profile.can_all_wait()).await?;
         let history = self.context.links.history.get()?;
         let now_ms = self.context.now_ms();
         let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
@@ -401,7 +428,24 @@ impl Forecaster {
         self.authorize(&request.queue, call)?;
         let read = self.context.store.settings::<QueueSettings>(&request.queue).await?;
         let settings = Some(read.value.settings.unwrap_or_default());
-        Ok(v1::GetForecastSettingsResponse { settings, revision: read.revision })
+        let (imported_days, imported_deferred_days) = futures::try_join!(
+            self.imported_days(&request.queue, false),
+            self.imported_days(&request.queue, true),
+        )?;
+        Ok(v1::GetForecastSettingsResponse {
+            settings,
+            revision: read.revision,
+            imported_days,
+            imported_deferred_days,
+        })
+    }
+
+    /// Returns the days that an import with `replace` would delete.
+    async fn imported_days(&self, queue: &str, is_deferred: bool) -> Result<u32, Refusal> {
+        let is_deferred = is_deferred || gets_only_mail(&*self.context.routing_config()?, queue);
+        let id = import_id(queue, is_deferred);
+        let read = self.context.store.get::<ImportedHistory>(CONTROL_GROUP, &id).await?;
+        Ok(read.map_or(0, |stored| stored.value.days.len() as u32))
     }
 
     async fn set_settings(
@@ -437,7 +481,8 @@ impl Forecaster {
         let csv = request.csv.clone();
         let zone = self.profile(queue).await?.zone;
         let time_zone = zone.iana_name().unwrap_or("UTC").to_owned();
-        let file = if request.replace && csv.is_empty() {
+        let file = if request.delete_only {
+            require(request.replace && csv.is_empty(), "delete_only", "needs replace, and no csv")?;
             Ok(import::Arrivals::default())
         } else {
             self.compute(move || import::arrivals(&csv, &zone)).await
@@ -457,7 +502,7 @@ impl Forecaster {
                 deferred,
                 time_zone: time_zone.clone(),
                 days: import::pack(&series),
-                expires_wall_ms: self.context.now_ms() + import::DAYS_MAX as u64 * DAY_MS,
+                expires_wall_ms: 0,
             };
             let mut writes = Transaction::default();
             if series.is_empty() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use service_kit::testing::MemoryTickets;
-use service_kit::{DAY_MS, QueueDemand, RegionFacts, Regions};
+use service_kit::{DAY_MS, Dimension, MeasureRow, QueueDemand, RegionFacts, Regions};
 use service_testkit::{MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, provide, root_as};
 
 use crate::series::SLOT_MS;
@@ -60,7 +60,12 @@ deref_to_node!(Fixture);
 
 impl Fixture {
     fn start() -> Self {
-        Self::with_routing(SAMPLE_ROUTING)
+        let fixture = Self::with_routing(SAMPLE_ROUTING);
+        // The textbook figures are for agents who take one conversation at a time.
+        fixture.edit_routing(|routing| {
+            routing.channels.values_mut().for_each(|channel| channel.count_max = Some(1));
+        });
+        fixture
     }
 
     fn with_routing(routing: &str) -> Self {
@@ -264,7 +269,16 @@ async fn imports_add_up_replace_recorded_days_and_can_be_deleted() {
     assert_eq!(fixture.import("date,00:00,00:30\n2026-03-23,7,0\n", false).await, Ok(2));
     assert_eq!(fixture.import("date\n", true).await, Err(ErrorReason::FieldInvalid));
     assert_eq!(fixture.day("2027-03-23").await.intervals[0].actual, Some(7.0));
-    assert_eq!(fixture.import("", true).await, Ok(0));
+    let settings = v1::GetForecastSettingsRequest { queue: QUEUE.to_owned() };
+    let settings = fixture.call(&[], settings).await.unwrap();
+    assert_eq!((settings.imported_days, settings.imported_deferred_days), (2, 0));
+    let deletion = v1::ImportForecastHistoryRequest {
+        queue: QUEUE.to_owned(),
+        replace: true,
+        delete_only: true,
+        ..Default::default()
+    };
+    assert_eq!(fixture.call(&[], deletion).await.unwrap().imported_days, 0);
     assert_eq!(fixture.day("2027-03-23").await.intervals[0].actual, Some(100.0));
 }
 
@@ -338,6 +352,7 @@ async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
 #[tokio::test]
 async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
     let fixture = Fixture::with_routing(MAIL_ROUTING);
+    fixture.edit_routing(|routing| routing.agents.values_mut().for_each(|ann| ann.capacity = 25));
     fixture.tickets.0.lock().sla_reply_ms = Some(28_800_000);
     fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
     for row in &mut fixture.history.demand.lock().rows {
@@ -396,4 +411,31 @@ async fn agents_take_as_many_conversations_at_once_as_routing_gives_them() {
         fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
         assert_eq!(fixture.day("").await.staffing.unwrap().concurrency, Some(expected));
     }
+}
+
+#[tokio::test]
+async fn calls_and_chats_count_toward_the_concurrency_by_their_handle_time() {
+    let routing = format!("{}channel.voice = {{}}", MAIL_ROUTING.replace("8h", "20s"));
+    let fixture = Fixture::with_routing(&routing);
+    fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
+    for (channel, handled) in [("web", 20.0), ("voice", 10.0), ("email", 500.0)] {
+        let row = MeasureRow {
+            names: vec![QUEUE.to_owned(), channel.to_owned()],
+            values: [("handled".to_owned(), handled), ("aht".to_owned(), 60.0)].into(),
+            ..MeasureRow::default()
+        };
+        fixture.history.rows.lock().push((vec![Dimension::Queue, Dimension::Channel], row));
+    }
+
+    // The 30 minutes of conversations take 5 of an agent's for the chats, and 10 for the calls.
+    assert_eq!(fixture.day("").await.staffing.unwrap().concurrency, Some(2.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn imported_history_does_not_expire() {
+    let fixture = Fixture::start();
+    fixture.start_runner();
+    fixture.import("date,00:00,00:30\n2027-03-23,7,0\n", false).await.unwrap();
+    fixture.pass(900 * DAY_MS).await;
+    assert_eq!(fixture.day("").await.imported_days, 1);
 }

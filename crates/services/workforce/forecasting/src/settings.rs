@@ -14,6 +14,7 @@ use crate::series::{self, Day, SLOTS};
 use crate::v1::{ForecastCampaign, ForecastOverride, ForecastSettings, StaffingSettings};
 
 const CAMPAIGN_DAYS_MAX: Day = 90;
+pub(crate) const CONCURRENCY_MAX: f64 = 20.0;
 pub(crate) const PATIENCE_S_MAX: f64 = 3_600.0;
 pub(crate) const WITHIN_S_MAX: f64 = 7.0 * 86_400.0;
 
@@ -32,7 +33,7 @@ pub(crate) fn day(field: &str, text: &str) -> Result<Day, Refusal> {
 /// # Errors
 /// Returns `FIELD_INVALID` if an assumption is out of range.
 pub fn staffing_model(staffing: &StaffingSettings) -> Result<StaffingModel, Refusal> {
-    within("concurrency", staffing.concurrency, 1.0, 20.0)?;
+    within("concurrency", staffing.concurrency, 1.0, CONCURRENCY_MAX)?;
     within("shrinkage_percent", staffing.shrinkage_percent, 0.0, 90.0)?;
     within("occupancy_max_percent", staffing.occupancy_max_percent, 10.0, 100.0)?;
     within("target_percent", staffing.target_percent, 1.0, 99.9)?;
