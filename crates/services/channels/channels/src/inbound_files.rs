@@ -9,7 +9,7 @@ use bytes::Bytes;
 use channel_adapter::{Cause, FileContent, InboundFile, InboundMessage, ProviderError, Retry};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
-use requests::errors::{is_leader_unavailable, is_transient};
+use requests::errors::{is_leader_unavailable, is_transient, refusal};
 use requests::limits::SHORT_BYTES_MAX;
 use service_kit::{Address, RetryPolicy, SmallFile, truncate};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -22,6 +22,7 @@ use crate::service::Service;
 use crate::settings::is_listed;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, FileReference, Incoming};
+use crate::suspended_room::no_room;
 
 /// The most files of one message that are stored. One more can hold the whole of a long text.
 const FILES_MAX: usize = 99;
@@ -32,6 +33,8 @@ const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(4);
 const MAIL_DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The downloads of one file before it is held. Twilio has most files within 3 s of its webhook.
 const DOWNLOADS: RetryPolicy = RetryPolicy::growing(400, 1_600).with_attempts(4);
+/// How long a download waits while its sender's budget, which comes back evenly, is used up.
+const BUDGET_WAIT: Duration = Duration::from_secs(300);
 /// The attempts to store a body, after which it is held.
 const ATTEMPTS: RetryPolicy = RetryPolicy::fixed(500).with_attempts(3);
 pub(crate) const ORIGINAL_NAME: &str = "mail.eml";
@@ -93,6 +96,16 @@ pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
     format!("The file {name} was not accepted: {reason}")
 }
 
+fn delay_remark(name: &str) -> String {
+    format!("The file {} is delayed and will follow.", shown_name(name))
+}
+
+/// Returns the remark about the files beyond [`FILES_MAX`], if there are any.
+fn surplus_remark(message: &InboundMessage) -> Option<String> {
+    let count = message.files.len().saturating_sub(FILES_MAX);
+    (count > 0).then(|| format!("{count} more files were not accepted."))
+}
+
 /// Returns the forms of a message that become files: the original, the HTML, and a text that is too
 /// long and is in neither of them.
 fn bodies(message: &InboundMessage) -> [Bytes; 3] {
@@ -148,9 +161,68 @@ impl Service {
             let stored = self.settle_file(incoming, &new, stored).await?;
             incoming.files.extend(stored);
         }
-        if message.files.len() > FILES_MAX {
-            let count = message.files.len() - FILES_MAX;
-            incoming.remarks.push(format!("{count} more files were not accepted."));
+        incoming.remarks.extend(surplus_remark(message));
+        Ok(())
+    }
+
+    /// Stores the files of a message that will be suspended, and returns those that stay at its
+    /// provider. None is held, because it would follow although no one has released the message.
+    ///
+    /// # Errors
+    /// Fails if a file that came with the message cannot be stored, so that it is delivered again.
+    pub(crate) async fn store_suspended_files(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+    ) -> Result<Vec<Download>, Refusal> {
+        // A blocked sender's files must not fill the storage.
+        let has_room =
+            message.files.is_empty() || self.has_room_for_content(&incoming.account).await?;
+        let deadline = Instant::now() + DOWNLOADS_TIMEOUT;
+        let mut remote = Vec::new();
+        for file in message.files.iter().take(FILES_MAX) {
+            let stored = if has_room {
+                Some(self.store_attachment(incoming, file, deadline).await)
+            } else {
+                None
+            };
+            match (stored, &file.content) {
+                (Some(Ok(attachment)), _) => {
+                    incoming.files.push(FileReference::new(attachment, &file.content_id));
+                }
+                (Some(Err(FileFailure::Refused(reason))), _) => {
+                    incoming.remarks.push(refusal_remark(&file.name, &reason));
+                }
+                (_, FileContent::Remote(reference)) => {
+                    let name = shown_name(&file.name);
+                    incoming.remarks.push(delay_remark(&name));
+                    let reference = reference.clone();
+                    remote.push(Download { reference, name, ..Download::default() });
+                }
+                (Some(Err(FileFailure::NotStored(reason))), FileContent::Inline(_)) => {
+                    return Err(refusal(ErrorReason::ResourceExhausted, reason));
+                }
+                (_, FileContent::Inline(_)) => return Err(no_room()),
+            }
+        }
+
+        incoming.remarks.extend(surplus_remark(message));
+        self.store_bodies(incoming, message).await?;
+        Ok(remote)
+    }
+
+    /// Holds the files that a released message has left at its provider, so that they follow it.
+    pub(crate) async fn hold_remote_files(
+        &self,
+        incoming: &Incoming,
+        remote: &[Download],
+    ) -> Result<(), Refusal> {
+        for (index, download) in remote.iter().enumerate() {
+            let content = FileContent::Remote(download.reference.clone());
+            let name = download.name.clone();
+            let file = &InboundFile { name, content, content_id: String::new() };
+            let new = NewFile { index, file, files_reference: "", is_mail: false };
+            self.hold_file(incoming, &new, "its message was suspended", Duration::ZERO).await?;
         }
         Ok(())
     }
@@ -269,8 +341,7 @@ impl Service {
             Err(FileFailure::NotDownloaded(error)) => (not_downloaded(&error), asked_delay(&error)),
         };
         self.hold_file(incoming, new, &reason, delay).await?;
-        let name = shown_name(&file.name);
-        incoming.remarks.push(format!("The file {name} is delayed and will follow."));
+        incoming.remarks.push(delay_remark(&file.name));
         Ok(None)
     }
 
@@ -306,7 +377,8 @@ impl Service {
         let requests_max = settings.requests_per_hour;
         if !is_exempt && !local.budget.lock().has_room_for_download(&sender, requests_max) {
             let reason = "the sender has used up their daily budget for files";
-            return Err(FileFailure::Refused(reason.to_owned()));
+            let retry = Retry::After(BUDGET_WAIT);
+            return Err(ProviderError::message(Cause::RateLimit, retry, reason).into());
         }
 
         let download = Download {

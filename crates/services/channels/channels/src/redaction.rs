@@ -260,6 +260,7 @@ impl Service {
         }
         redaction.mask_excerpt(&mut entry.subject);
         redaction.mask_excerpt(&mut body.text);
+        body.remote_files.iter_mut().for_each(|file| redaction.mask(&mut file.name));
         body.message = self.redacted_incoming(body.message.take(), redaction).await?;
         body.entry = Some(entry.clone());
         if body == read.value {

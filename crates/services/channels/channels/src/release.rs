@@ -103,7 +103,11 @@ impl Service {
         }
     }
 
-    async fn deliver_incoming(&self, mut incoming: Incoming) -> Result<Fate, Refusal> {
+    async fn deliver_incoming(
+        &self,
+        mut incoming: Incoming,
+        remote_files: &[Download],
+    ) -> Result<Fate, Refusal> {
         if self.is_seen(&incoming).await? {
             return Ok(Fate::Duplicate);
         }
@@ -113,6 +117,7 @@ impl Service {
         }
         incoming.is_automatic = false;
         let thread = self.place(&mut incoming).await?;
+        self.hold_remote_files(&incoming, remote_files).await?;
         self.deliver(&incoming, thread.as_ref(), &[]).await
     }
 }
@@ -143,7 +148,9 @@ impl Timer for ReleaseTimer {
         let due = Stored::<SuspendedBody>::decode(due)?;
         let mut body = due.value.clone();
         let delivered = match body.message.clone() {
-            Some(incoming) => Box::pin(service.deliver_incoming(incoming)).await,
+            Some(incoming) => {
+                Box::pin(service.deliver_incoming(incoming, &body.remote_files)).await
+            }
             None => Box::pin(service.deliver_data(&body)).await,
         };
         let entry = body.entry();

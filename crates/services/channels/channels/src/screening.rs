@@ -172,14 +172,8 @@ impl Service {
         let mut writes = Transaction::default();
         writes.put(&DedupMarker::new(screened_id(&incoming), self.context.now_ms()));
         if original.is_empty() {
-            // A blocked sender's files must neither fill the storage nor stop the messenger.
-            if message.files.is_empty() || self.has_room_for_content(&incoming.account).await? {
-                self.store_files(&mut incoming, message).await?;
-            } else {
-                let count = message.files.len();
-                incoming.remarks.push(format!("Files that there was no room to keep: {count}."));
-            }
-            return self.suspend_incoming_as(writes, &incoming, cause, reason).await;
+            let remote = self.store_suspended_files(&mut incoming, message).await?;
+            return self.suspend_incoming_as(writes, &incoming, remote, cause, reason).await;
         }
         let data = Suspended {
             sender: message.sender.clone(),

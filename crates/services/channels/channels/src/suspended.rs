@@ -26,7 +26,7 @@ use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
 use crate::settings::is_listed;
-use crate::stored::{DedupMarker, Incoming, SuspendedBody};
+use crate::stored::{DedupMarker, Download, Incoming, SuspendedBody};
 use crate::suspended_room::no_room;
 use crate::trail::Fate;
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
@@ -320,14 +320,15 @@ impl Service {
         } else {
             SuspensionCause::Refused
         };
-        self.suspend_incoming_as(Transaction::default(), incoming, cause, reason).await
+        self.suspend_incoming_as(Transaction::default(), incoming, Vec::new(), cause, reason).await
     }
 
-    /// Keeps a message whose files are stored, and commits `writes` with it.
+    /// Keeps a message whose files are stored or among `remote_files`, and commits `writes` with it.
     pub(crate) async fn suspend_incoming_as(
         &self,
         writes: Transaction,
         incoming: &Incoming,
+        remote_files: Vec<Download>,
         cause: SuspensionCause,
         reason: &str,
     ) -> Result<Fate, Refusal> {
@@ -341,7 +342,11 @@ impl Service {
             releasable: true,
             ..self.new_entry(&incoming.account, &incoming.id, reason)?
         };
-        let body = SuspendedBody { message: Some(incoming.clone()), ..SuspendedBody::default() };
+        let body = SuspendedBody {
+            message: Some(incoming.clone()),
+            remote_files,
+            ..SuspendedBody::default()
+        };
         self.store_suspended(writes, entry, body).await
     }
 

@@ -41,7 +41,6 @@ struct Quota {
 }
 
 impl Quota {
-    const OWNER: Self = Self::new(500, 1_024);
     const ANONYMOUS_OWNER: Self = Self::new(50, 100);
     const OWNER_UNCLAIMED: Self = Self::new(10, 25);
     const IMAGES: Self = Self::new(5_000, 4_096);
@@ -215,14 +214,16 @@ impl Attachments {
         is_anonymous: bool,
     ) -> Result<Stored<File>, Refusal> {
         let store = &self.context.store;
-        // An exempt file is almost always new, and the read for the quotas finds any other.
-        let mut needs_lookup = false;
+        // The files of a known customer are bounded only by their daily budget, and by the disks.
+        let has_quota = !new.is_exempt && (is_anonymous || new.is_asset() || new.is_early());
+        // An exempt file is almost always new, and the read for the quotas finds the same content.
+        let mut needs_lookup = !new.is_exempt && !has_quota;
         retry_on_conflict!({
             if needs_lookup && let Some(same) = store.get::<File>(cell, &new.id()).await? {
                 return Ok(same);
             }
             needs_lookup = true;
-            if !new.is_exempt {
+            if has_quota {
                 let key = model::counted_key(&new.owner);
                 let scan = Scan::prefix(File::KIND, Order::IndexKey, &key);
                 let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
@@ -251,26 +252,23 @@ impl Attachments {
         if is_anonymous {
             store.check_room_for_anonymous(cell)?;
         }
-        let (quota, owner) = if is_anonymous {
-            (Quota::ANONYMOUS_OWNER, "the customer")
-        } else if new.owner == IMAGES_OWNER {
-            (Quota::IMAGES, "the knowledge base")
-        } else if new.owner == SOUNDS_OWNER {
-            (Quota::SOUNDS, "the phone menu")
-        } else if new.owner == REPLIES_OWNER {
-            (Quota::REPLIES, "the list of canned replies")
-        } else {
-            (Quota::OWNER, "the customer")
+
+        let (quota, owner) = match new.owner.as_str() {
+            IMAGES_OWNER => (Some(Quota::IMAGES), "the knowledge base"),
+            SOUNDS_OWNER => (Some(Quota::SOUNDS), "the phone menu"),
+            REPLIES_OWNER => (Some(Quota::REPLIES), "the list of canned replies"),
+            _ => (is_anonymous.then_some(Quota::ANONYMOUS_OWNER), "the customer"),
         };
         let unclaimed = owned.iter().filter(|file| file.value.is_early());
         let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
         let recent = (owned.iter())
             .filter(|file| !file.value.is_retained() || file.value.expires_wall_ms >= since);
-        if !quota.admits(recent, new)
+        if quota.is_some_and(|quota| !quota.admits(recent, new))
             || (new.is_early() && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
         {
             return Err(not_allowed(format!("{owner} has reached the limit for stored files")));
         }
+
         if new.is_early() && is_anonymous {
             let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
             let mut all: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
