@@ -8,7 +8,7 @@ use crate::entities::{parts_prefix, user_prefix};
 use crate::stored::DraftRecord;
 use crate::v1::Draft;
 
-/// How long a draft outlives its last change.
+/// How long an empty draft, or one without a ticket, outlives its last change.
 const DRAFT_MS: u64 = 30 * DAY_MS;
 
 /// Returns the prefix of the IDs of a user's drafts in a ticket. Without a ticket, it is that of their
@@ -39,5 +39,10 @@ service_kit::entity!(|record| DraftRecord {
         let listed = format!("{}{:013}", user_prefix(&record.user), draft.saved_wall_ms);
         record.recipient_keys.iter().cloned().chain(is_listed.then_some(listed)).collect()
     },
-    expires_at_ms: record.draft().saved_wall_ms + DRAFT_MS,
+    expires_at_ms: {
+        let draft = record.draft();
+        // Unsent text in a ticket is deleted with it.
+        let is_kept = !draft.content.is_empty() && !draft.ticket_id.is_empty();
+        if is_kept { 0 } else { draft.saved_wall_ms + DRAFT_MS }
+    },
 });

@@ -78,6 +78,15 @@ async fn sent_draft_does_not_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unsent_text_in_a_ticket_does_not_expire() {
+    let fixture = Fixture::start();
+    let id = ask_with_bob(&fixture).await;
+    fixture.call("root", saving(&id, "For Ann", 0)).await.unwrap();
+    fixture.pass(60 * service_kit::DAY_MS).await;
+    assert_eq!(listed(&fixture, "root").await, ["For Ann"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn drafts_are_erased_with_their_ticket_and_with_a_recipient() {
     let fixture = Fixture::start();
     let id = ask_with_bob(&fixture).await;

@@ -218,6 +218,7 @@ pub fn register(
         context.links,
         [channels, customers, files, kept_files, search]
     );
+    context.outlives_former_period::<stored::DraftRecord>(|_| {});
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Service::new(context, staff));
