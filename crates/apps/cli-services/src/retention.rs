@@ -83,7 +83,7 @@ struct SetArgs {
     /// How long a file is kept after its upload.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     files: Option<u32>,
-    /// How long the history for reports is kept.
+    /// How long the history for reports is kept, and reviews, training, incidents and schedules.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     reports: Option<u32>,
     /// How long an audit entry is kept.
@@ -106,6 +106,10 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     for ((name, period), days) in periods(&mut settings).into_iter().zip(given) {
         let days = days.unwrap_or(*period);
         if is_shorter(days, *period) {
+            let name = match name {
+                "reports" => "reports, reviews, training, incidents and schedules",
+                name => name,
+            };
             shortened.push(format!("{name} older than {days} days"));
         }
         *period = days;
