@@ -24,6 +24,8 @@ x-environment: &environment
   ANTIPHON_CLUSTER_JOIN: fra:7401,sha:7401,iad:7401
   ANTIPHON_CLUSTER_PROFILE: lan
   ANTIPHON_TLS_API: proxy
+  # A proxy on this machine reaches the published ports through Docker's bridge.
+  ANTIPHON_PROXY_TRUSTED: 172.16.0.0/12
 
 services:
   fra:

@@ -51,7 +51,7 @@ api:
   publicUrl: ""
   tls:
     # cluster: a certificate from the cluster's CA. files: the certificate in `secretName`.
-    # proxy: plain text, behind a proxy that terminates TLS.
+    # proxy: plain text, behind a proxy that terminates TLS. It needs `config.proxy.trusted`.
     mode: cluster
     # A Secret of type kubernetes.io/tls.
     secretName: ""

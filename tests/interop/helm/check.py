@@ -64,6 +64,7 @@ def check_values():
         ("cluster.seeds={dub.example.com:7401}", "networkPolicy.peerFrom"),
         ("replicas=2,peer.advertise=fra.example.com:7401", "POD_INDEX"),
         ("api.tls.mode=proxy", "networkPolicy.apiFrom"),
+        ("api.tls.mode=proxy,networkPolicy.enabled=false", "config.proxy.trusted"),
         ("api.tls.mode=files", "api.tls.secretName"),
         ("config.node.name=other", "set by the chart"),
         ("replicas=2,restore.from={/backups}", "replicas=1"),

@@ -620,7 +620,7 @@ fn client_routes(
     let rpcs = api::routes(edge, methods, health, origins.clone(), access);
     let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
     for routes in &features.routes {
-        let routes = api::with_client_network(routes.clone(), config.proxy.trusted_networks());
+        let routes = api::with_client_network(routes.clone(), config.trusted_proxies());
         router = router.merge(api::with_cors(routes, origins.clone()));
     }
     Routes::from(router).prepare()
@@ -648,7 +648,7 @@ fn access_control(
         is_control_behind: services.node_status.control_lag.subscribe(),
         rate_limits: config.rate_limit.clone(),
         anonymous: config.anonymous.clone(),
-        trusted_proxies: config.proxy.trusted_networks(),
+        trusted_proxies: config.trusted_proxies(),
         executor: env.edge.clone(),
         memory: env.memory,
     }

@@ -223,6 +223,7 @@ fn non_loopback_api_listener_requires_tls_or_a_proxy() {
     let keys: Vec<String> = config.problems().into_iter().map(|problem| problem.key).collect();
     assert_eq!(keys, ["listen.api", "listen.advertise_api"]);
     config.tls.api = "proxy".to_owned();
+    config.proxy.trusted = vec!["10.0.0.2".to_owned()];
     config.listen.advertise_api = "fra.example:7400".to_owned();
     assert_eq!(config.problems(), []);
 }
@@ -424,6 +425,7 @@ fn problem_keys(change: impl FnOnce(&mut Config)) -> Vec<String> {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     config.tls.api = "proxy".to_owned();
+    config.proxy.trusted = vec!["10.0.0.2".to_owned()];
     change(&mut config);
     let problems = config.problems().into_iter();
     problems.map(|problem| problem.key).collect()

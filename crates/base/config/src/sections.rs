@@ -104,7 +104,8 @@ crate::keys::declare! {
     /// Reverse proxies and load balancers in front of the API port.
     proxy: ProxyConfig {
         /// The addresses or networks of the proxies, for example `["10.0.0.0/8"]`. The
-        /// `X-Forwarded-For` header is ignored in requests from any other address.
+        /// `X-Forwarded-For` header is ignored in requests from any other address. If `tls.api` is
+        /// `"proxy"`, loopback is trusted too, and a node that listens on another address needs this key.
         trusted: Vec<String> = Vec::new();
     }
 

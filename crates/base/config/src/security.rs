@@ -1,14 +1,18 @@
 //! Interprets and validates the keys for TLS, proxies, webhook networks and single sign-on.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::check::{ConfigProblem, push};
-use crate::{Config, OidcConfig, ProxyConfig, TlsConfig, is_loopback_address};
+use crate::{Config, OidcConfig, TlsConfig, is_loopback_address};
 
 /// The valid values of `tls.api`.
 pub(crate) const API_TLS_CHOICES: &[&str] = &["auto", "files", "acme", "cluster", "proxy"];
+const LOOPBACK_NETWORKS: [IpNet; 2] = [
+    IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8)),
+    IpNet::V6(Ipv6Net::new_assert(Ipv6Addr::LOCALHOST, 128)),
+];
 
 /// Where the API port's certificate comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,21 +41,25 @@ impl TlsConfig {
     }
 }
 
-impl ProxyConfig {
-    /// Returns the trusted networks, without the entries that validation rejects.
-    #[must_use]
-    pub fn trusted_networks(&self) -> Vec<IpNet> {
-        let entries = self.trusted.iter();
-        entries.filter_map(|entry| parse_network(entry)).collect()
-    }
-}
-
 impl Config {
+    /// Returns the networks whose `X-Forwarded-For` is believed: those in `proxy.trusted`, and
+    /// loopback in proxy mode. Entries that validation rejects are left out.
+    #[must_use]
+    pub fn trusted_proxies(&self) -> Vec<IpNet> {
+        let listed = self.proxy.trusted.iter().filter_map(|entry| parse_network(entry));
+        let local = LOOPBACK_NETWORKS.into_iter().filter(|_| self.tls.api == "proxy");
+        listed.chain(local).collect()
+    }
+
+    fn has_reachable_api(&self) -> bool {
+        !self.listen.api.ip().to_canonical().is_loopback()
+    }
+
     /// Returns true if other machines can reach the API port and no choice about TLS has been made.
     #[must_use]
     pub fn needs_api_tls_choice(&self) -> bool {
         let is_undecided = self.tls.api == "auto" && self.tls.cert_file.is_empty();
-        is_undecided && !self.listen.api.ip().to_canonical().is_loopback()
+        is_undecided && self.has_reachable_api()
     }
 }
 
@@ -66,6 +74,19 @@ pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
     check_tls(config, found);
     check_oidc(&config.oidc, found);
     check_bucket(&config.attachments, found);
+    check_proxy(config, found);
+}
+
+fn check_proxy(config: &Config, found: &mut Vec<ConfigProblem>) {
+    if config.tls.api == "proxy" && config.has_reachable_api() && config.proxy.trusted.is_empty() {
+        let message = format!(
+            "is required if tls.api is \"proxy\" and the API listens on {}, or all visitors would \
+             count as one; set it to the proxy's address, or to 127.0.0.1 if the proxy connects \
+             through loopback",
+            config.listen.api
+        );
+        push(found, "proxy.trusted", message);
+    }
     for entry in config.proxy.trusted.iter().filter(|entry| parse_network(entry).is_none()) {
         let message = format!("\"{entry}\" is not an IP address or a network such as 10.0.0.0/8");
         push(found, "proxy.trusted", message);
@@ -216,6 +237,30 @@ mod tests {
             config.proxy.trusted = vec!["10.0.0.0/8".into(), "::1".into(), "lb.example".into()];
         });
         assert_eq!(keys, ["proxy.trusted"]);
+    }
+
+    #[test]
+    fn proxy_mode_trusts_loopback_and_needs_any_other_proxy_listed() {
+        let trusts = |config: &Config, address: &str| {
+            let address: IpAddr = address.parse().unwrap();
+            config.trusted_proxies().iter().any(|network| network.contains(&address))
+        };
+        let mut config = Config::default();
+        assert!(!trusts(&config, "127.0.0.1"));
+        config.tls.api = "proxy".into();
+        assert!(trusts(&config, "127.0.0.1") && trusts(&config, "::1"));
+        assert!(!trusts(&config, "10.0.0.2"));
+
+        let keys = |listen: &str, trusted: &[&str]| {
+            problem_keys(|config| {
+                config.tls.api = "proxy".into();
+                config.listen.api = listen.parse().unwrap();
+                config.proxy.trusted = trusted.iter().map(|entry| (*entry).to_owned()).collect();
+            })
+        };
+        assert!(keys("127.0.0.1:7400", &[]).is_empty());
+        assert_eq!(keys("0.0.0.0:7400", &[]), ["proxy.trusted"]);
+        assert!(keys("0.0.0.0:7400", &["10.0.0.2"]).is_empty());
     }
 
     #[test]

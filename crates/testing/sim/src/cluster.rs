@@ -570,6 +570,7 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config.listen.peer = SocketAddr::from(([0, 0, 0, 0], PEER_PORT));
     config.listen.admin = String::new();
     config.tls.api = "proxy".to_owned();
+    config.proxy.trusted = vec!["127.0.0.1".to_owned()];
     config.listen.advertise_api = address(host, API_PORT).to_string();
     config.listen.advertise_peer = address(host, PEER_PORT).to_string();
     config.cluster.join =

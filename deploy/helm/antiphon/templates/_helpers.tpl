@@ -39,6 +39,9 @@ antiphon-{{ $site }}-{{ index . 2 }}.antiphon-{{ $site }}-peers.{{ $root.Release
 {{- if and (eq .api.tls.mode "proxy") .networkPolicy.enabled (not .networkPolicy.apiFrom) }}
 {{- fail "set networkPolicy.apiFrom to your proxy, because api.tls.mode=proxy serves plain text" }}
 {{- end }}
+{{- if and (or (eq .api.tls.mode "proxy") .ingress.enabled) (not (dig "proxy" "trusted" "" .config)) }}
+{{- fail "set config.proxy.trusted to your proxy's addresses, or all visitors count as one" }}
+{{- end }}
 {{- if and .serviceMonitor.enabled .networkPolicy.enabled (not .networkPolicy.metricsFrom) }}
 {{- fail "set networkPolicy.metricsFrom, so that Prometheus can reach the admin port" }}
 {{- end }}

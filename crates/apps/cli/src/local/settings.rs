@@ -368,7 +368,8 @@ mod tests {
         };
         assert_eq!(mode(&[]), "auto");
         assert_eq!(mode(&["listen.api=10.0.0.1:7400"]), "cluster");
-        assert_eq!(mode(&["listen.api=10.0.0.1:7400", "tls.api=proxy"]), "proxy");
+        let proxied = ["listen.api=10.0.0.1:7400", "tls.api=proxy", "proxy.trusted=10.0.0.2"];
+        assert_eq!(mode(&proxied), "proxy");
     }
 
     #[test]

@@ -187,7 +187,7 @@ impl Service {
 
     /// Returns the reader's IP address, also behind a trusted proxy.
     fn client_address(&self, request: &Parts) -> Option<IpAddr> {
-        let trusted = self.context.config.borrow().proxy.trusted_networks();
+        let trusted = self.context.config.borrow().trusted_proxies();
         let remote = request.extensions.get::<RemoteAddress>()?.0.ip();
         Some(listener::client_address(remote, &request.headers, &trusted))
     }
