@@ -198,12 +198,15 @@ async fn is_stored(
     Ok(stored == document.content)
 }
 
-/// Refuses a file that would replace a draft, or a version that was published after its export.
+/// Refuses a file that would replace a draft or a version that was published after its export, or
+/// that would make an internal article public.
 fn check_no_conflict(document: &Document, article: &api::Article) -> Result<(), CliError> {
     let problem = if article.state() != ArticleState::Published {
         "has a draft in the cluster"
     } else if (1..article.published_version).contains(&document.version) {
         "was published again after this export"
+    } else if article.internal && !document.content.internal && !document.is_draft {
+        "is internal in the cluster but not in its file"
     } else {
         return Ok(());
     };
@@ -222,7 +225,8 @@ pub(super) struct ImportArgs {
     /// Store every file as a draft.
     #[arg(long)]
     draft: bool,
-    /// Also replace drafts in the cluster, and versions that were published after the export.
+    /// Also replace drafts in the cluster and versions that were published after the export, and make
+    /// internal articles public if their files say so.
     #[arg(long)]
     overwrite: bool,
 }

@@ -1,8 +1,12 @@
 //! The file format of import and export: Markdown with front matter.
 //!
 //! The front matter is a subset of YAML with one value on each line, and a list of questions. A value
-//! may be quoted. Unknown keys are refused, because a misspelled `internal` would publish a secret.
+//! may be quoted.
+//!
+//! Invariant: no setting is ignored, because an overlooked `internal` would publish a secret. Unknown
+//! and repeated keys are refused, and so are settings outside the front matter.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 use proto_api::v1::Refusal;
@@ -10,6 +14,11 @@ use requests::errors::field_invalid;
 
 use crate::model;
 use crate::v1::ArticleContent;
+
+const KEYS: [&str; 8] =
+    ["title", "category", "slug", "language", "internal", "draft", "version", "questions"];
+/// The keys that keep an article from customers.
+const FLAGS: [&str; 2] = ["internal", "draft"];
 
 /// An article as a file.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -43,15 +52,14 @@ impl Document {
             language: language.to_owned(),
             ..Self::default()
         };
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
-        let mut body = text.as_str();
-        if let Some(rest) = text.strip_prefix("---\n") {
-            let unclosed = || field_invalid("front matter", "has no closing `---` line");
-            let (front_matter, rest) = rest.split_once("\n---\n").ok_or_else(unclosed)?;
-            document.read_front_matter(front_matter)?;
-            body = rest;
-        }
-        body = body.trim_matches('\n');
+
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+        let text = text + "\n";
+        let (front_matter, body) = split_front_matter(&text)?;
+        let given = document.read_front_matter(front_matter)?;
+        check_no_stray_settings(body, &given)?;
+
+        let mut body = body.trim_matches('\n');
         let heading = body.strip_prefix("# ").and_then(|rest| rest.split_once('\n'));
         if let Some((title, rest)) = heading.filter(|_| document.content.title.is_empty()) {
             document.content.title = title.to_owned();
@@ -70,11 +78,16 @@ impl Document {
         format!("{}.{}", self.slug, self.language)
     }
 
-    fn read_front_matter(&mut self, front_matter: &str) -> Result<(), Refusal> {
+    /// Applies the front matter, and returns the keys that it has.
+    fn read_front_matter<'a>(
+        &mut self,
+        front_matter: &'a str,
+    ) -> Result<BTreeSet<&'a str>, Refusal> {
+        let mut given = BTreeSet::new();
         let mut key = "";
         for line in front_matter.lines().map(str::trim) {
-            if let Some(item) = line.strip_prefix("- ") {
-                (self.content.questions).extend((key == "questions").then(|| unquote(item)));
+            if let Some(item) = line.strip_prefix("- ").filter(|_| key == "questions") {
+                self.content.questions.push(unquote(item));
                 continue;
             }
             if line.is_empty() || line.starts_with('#') {
@@ -82,6 +95,10 @@ impl Document {
             }
             let (name, value) = line.split_once(':').unwrap_or((line, ""));
             key = name.trim_end();
+            if !given.insert(key) {
+                return Err(field_invalid("front matter", format!("has the key `{key}` twice")));
+            }
+
             let value = unquote(value);
             // A misread flag could publish an internal article.
             let flag = || (value.parse()).map_err(|_| field_invalid(key, "must be true or false"));
@@ -101,15 +118,72 @@ impl Document {
                     self.version = value.parse().map_err(invalid)?;
                 }
                 _ => {
-                    let known =
-                        "title, category, slug, language, internal, draft, version, questions";
+                    let known = KEYS.join(", ");
                     let problem = format!("has the unknown key `{key}`; the keys are {known}");
                     return Err(field_invalid("front matter", problem));
                 }
             }
         }
-        Ok(())
+        Ok(given)
     }
+}
+
+/// Returns the front matter, which is empty if the text starts with none, and the rest of the text.
+fn split_front_matter(text: &str) -> Result<(&str, &str), Refusal> {
+    let is_fence = |line: &str| line.trim_end() == "---";
+    let opened = text.trim_start().split_once('\n').filter(|(first, _)| is_fence(first));
+    let Some((_, rest)) = opened else {
+        return Ok(("", text));
+    };
+
+    let mut end = 0;
+    for line in rest.split_inclusive('\n') {
+        if is_fence(line) {
+            return Ok((&rest[..end], &rest[end + line.len()..]));
+        }
+        end += line.len();
+    }
+    Err(field_invalid("front matter", "has no closing `---` line"))
+}
+
+/// Refuses a body with lines that were probably meant as settings. A flag that the front matter has
+/// `given` is beyond doubt, so an article can quote such lines, and every export can be read back.
+fn check_no_stray_settings(body: &str, given: &BTreeSet<&str>) -> Result<(), Refusal> {
+    let mut follows_fence = false;
+    for line in body.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let starts_block = follows_fence && !given.contains("internal") && is_setting(line);
+        let is_stray_flag = |flag: &&str| !given.contains(flag) && sets_flag(line, flag);
+        if starts_block || FLAGS.iter().any(is_stray_flag) {
+            let shown = String::from_iter(line.chars().take(60));
+            let problem = format!(
+                "must start the file, but `{shown}` is outside it; move that line there, or if it \
+                 is text, set both `internal` and `draft` in the front matter"
+            );
+            return Err(field_invalid("front matter", problem));
+        }
+        follows_fence = line.starts_with("---") || line.starts_with("+++");
+    }
+    Ok(())
+}
+
+/// Returns true for `key: value` or `key = value`. Prose such as `Note: ...` has a capital letter.
+fn is_setting(line: &str) -> bool {
+    let Some((key, value)) = line.split_once([':', '=']) else {
+        return false;
+    };
+    let key = key.trim_end();
+    let is_identifier = key.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_');
+    let is_known = KEYS.iter().any(|known| known.eq_ignore_ascii_case(key));
+    let is_url = value.starts_with("//");
+    !key.is_empty() && (is_identifier || is_known) && !is_url
+}
+
+/// Returns true if a line turns a flag on in any notation, such as `<!-- Internal = true -->`.
+fn sets_flag(line: &str, flag: &str) -> bool {
+    let line = line.to_lowercase();
+    let words = line.split(|letter: char| !letter.is_alphanumeric());
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    words == [flag, "yes"] || words.windows(2).any(|pair| pair == [flag, "true"])
 }
 
 fn unquote(value: &str) -> String {

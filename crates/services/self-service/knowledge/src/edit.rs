@@ -64,10 +64,10 @@ impl Service {
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
-            let event =
+            let events =
                 after.apply(action, "", caller, self.context.now_ms(), self.context.store.era())?;
             writes_between(&before, &after, &mut writes);
-            announce(event, &after.article, &caller.label(), &mut writes);
+            announce(&events, &after.article, &caller.label(), &mut writes);
             Ok((writes, Some(self.summary_of(&after)?)))
         };
         let article = self.write_article(call, &request.request_id, rule).await?;
@@ -85,7 +85,7 @@ impl Service {
             let mut writes = Transaction::default();
             let before = (self.begin(&request.article_id, request.revision, &mut writes)).await?;
             let mut after = before.clone();
-            let event = after.apply(
+            let events = after.apply(
                 request.action(),
                 &note,
                 caller,
@@ -93,7 +93,7 @@ impl Service {
                 self.context.store.era(),
             )?;
             writes_between(&before, &after, &mut writes);
-            announce(event, &after.article, &caller.label(), &mut writes);
+            announce(&events, &after.article, &caller.label(), &mut writes);
             if request.action() == Action::Unpublish {
                 writes.use_reserve();
             }
@@ -121,9 +121,7 @@ impl Service {
         self.catch_up().await;
         let read = |earlier: Reference| async move {
             let article = store.existing::<Article>(CONTROL_GROUP, &earlier.id).await?.value;
-            let is_public = article.published_version > 0 && !article.is_internal;
-            let url = is_public.then(|| self.context.public_url());
-            self.summary(&store.local_control(), &article, url).map(Some)
+            self.stored_summary(&store.local_control(), &article).map(Some)
         };
         written.or_read(store, read).await
     }
@@ -144,7 +142,7 @@ impl Service {
             }
             if article.published_version > 0 {
                 writes.put(&Publication {});
-                announce(Some("article.unpublished"), &article, &caller, &mut writes);
+                announce(&["article.unpublished"], &article, &caller, &mut writes);
             }
             Ok((writes, v1::DeleteArticleResponse {}))
         };
@@ -253,17 +251,18 @@ pub(crate) fn writes_between(before: &Edit, after: &Edit, writes: &mut Transacti
     }
 }
 
-fn announce(kind: Option<&str>, article: &Article, caller: &str, writes: &mut Transaction) {
-    let Some(kind) = kind else { return };
-    let mut data = vec![("language".into(), model::split_id(&article.id).1.into())];
-    if kind == "article.published" {
-        data.push(("version".into(), article.published_version.to_string()));
-        data.push(("internal".into(), article.is_internal.to_string()));
+fn announce(kinds: &[&str], article: &Article, caller: &str, writes: &mut Transaction) {
+    for &kind in kinds {
+        let mut data = vec![("language".into(), model::split_id(&article.id).1.into())];
+        if kind == "article.published" {
+            data.push(("version".into(), article.published_version.to_string()));
+            data.push(("internal".into(), article.is_internal.to_string()));
+        }
+        writes.event(Event {
+            kind: kind.to_owned(),
+            subject: article.id.clone(),
+            principal: caller.to_owned(),
+            data,
+        });
     }
-    writes.event(Event {
-        kind: kind.to_owned(),
-        subject: article.id.clone(),
-        principal: caller.to_owned(),
-        data,
-    });
 }

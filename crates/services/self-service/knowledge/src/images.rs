@@ -19,9 +19,9 @@ use service_kit::{
 };
 
 use crate::markdown::{IMAGE_PATH, image_id};
-use crate::stored::{Article, Image, Text};
+use crate::stored::{Image, Text};
 use crate::v1::{self, Markup, MarkupKind};
-use crate::{Service, model};
+use crate::{Service, model, read};
 
 /// An image must fit into one request.
 pub const IMAGE_BYTES_MAX: usize = 1_000_000;
@@ -137,10 +137,8 @@ impl Service {
         let records = self.context.store.local_control();
         for record in records.0.find(Text::KIND, id) {
             let text = Stored::<Text>::decode(&record)?.value;
-            let article = records.get::<Article>(&text.article_id)?;
-            let is_current =
-                article.is_some_and(|article| article.value.published_version == text.version);
-            if is_current && text.version != model::DRAFT && !text.is_internal {
+            let shown = read::public(&records, &text.article_id);
+            if shown.is_ok_and(|shown| shown.version == text.version) {
                 return Ok(());
             }
         }

@@ -198,7 +198,16 @@ impl Edit {
         self.draft = Some(Text { article_id: self.article.id.clone(), ..text });
     }
 
-    /// Takes a step, and returns the type of the event that it causes.
+    /// Makes the published version internal as soon as a draft is. Only publishing makes it public
+    /// again, so that an agent cannot. Returns true if customers have lost the article.
+    fn inherit_internal(&mut self) -> bool {
+        let is_internal =
+            self.article.is_internal || self.draft.as_ref().is_some_and(|draft| draft.is_internal);
+        let exposed = self.published.as_mut().filter(|text| is_internal && !text.is_internal);
+        exposed.map(|text| text.is_internal = true).is_some()
+    }
+
+    /// Takes a step, and returns the types of the events that it causes.
     pub(crate) fn apply(
         &mut self,
         action: Action,
@@ -206,7 +215,7 @@ impl Edit {
         caller: &Principal,
         now_ms: u64,
         era: Era,
-    ) -> Result<Option<&'static str>, Refusal> {
+    ) -> Result<Vec<&'static str>, Refusal> {
         let is_allowed = match action {
             Action::Unspecified | Action::Submit => true,
             Action::Discard if self.article.author == caller.label() => true,
@@ -216,7 +225,14 @@ impl Edit {
             let message = "an agent can only submit a draft, or discard their own";
             return Err(permission_denied(message));
         }
-        let event = self.step(action, note, caller, now_ms, era)?;
+
+        let is_hidden = self.inherit_internal();
+        let mut events = Vec::from_iter(self.step(action, note, caller, now_ms, era)?);
+        // A copy of the help center must learn that the version is internal now.
+        if is_hidden && !matches!(action, Action::Publish | Action::Unpublish) {
+            events.push("article.published");
+        }
+
         self.article.has_draft = self.draft.is_some();
         self.article.is_in_review &= self.article.has_draft;
         self.article.published_version = self.published.as_ref().map_or(0, |text| text.version);
@@ -229,7 +245,7 @@ impl Edit {
         if let Some(newest) = self.draft.as_ref().or(self.published.as_ref()) {
             self.article.describe(newest);
         }
-        Ok(event)
+        Ok(events)
     }
 
     fn step(

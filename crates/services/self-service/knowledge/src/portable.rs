@@ -139,7 +139,7 @@ impl Service {
             body: text.body,
             category: text.category,
             questions: text.questions,
-            internal: text.is_internal,
+            internal: text.is_internal || article.is_internal,
             draft: article.published_version == DRAFT,
             images,
         })

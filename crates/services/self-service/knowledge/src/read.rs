@@ -32,12 +32,16 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 /// Returns the text that readers see, if the article is published.
 pub(crate) fn published(records: &Snapshot, id: &str) -> Result<Option<Stored<Text>>, Refusal> {
-    match records.get::<Article>(id)? {
-        Some(found) if found.value.published_version > 0 => {
-            records.get(&text_id(id, found.value.published_version))
-        }
-        _ => Ok(None),
+    let article = records.get::<Article>(id)?.map(|found| found.value);
+    let Some(article) = article.filter(|article| article.published_version > 0) else {
+        return Ok(None);
+    };
+    let mut text = records.get::<Text>(&text_id(id, article.published_version))?;
+    // An earlier release stored an internal draft without marking the published version.
+    if let Some(text) = &mut text {
+        text.value.is_internal |= article.is_internal;
     }
+    Ok(text)
 }
 
 /// Returns the text that customers see. A draft and an internal article look like a missing one.

@@ -87,8 +87,8 @@ fn index(records: &Snapshot, previous: Option<&Catalog>) -> Result<Indexed, Refu
         sources.push(match known.filter(|entry| entry.revision == record.revision) {
             Some(entry) => Source::Unchanged(entry.clone()),
             None => {
-                let content = Stored::<Text>::decode(&record)?.value.into();
-                Source::New(article.id, record.revision, content)
+                let text = read::published(records, &article.id)?.map(|stored| stored.value);
+                Source::New(article.id, record.revision, text.unwrap_or_default().into())
             }
         });
     }

@@ -3,6 +3,8 @@
 //! Each node computes the articles' embeddings in the background after a search, and keeps them in
 //! memory. Until it has all of them, and whenever the endpoint fails, search uses keywords alone. An
 //! article that the endpoint rejects is found only by its keywords.
+//!
+//! Invariant: nothing of an internal article is sent to the endpoint. Staff find it by its keywords.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,7 +116,8 @@ impl Service {
                 return None;
             }
         }
-        if indexed.catalog.entries.is_empty() || models.embedding_model(account)? != model {
+        let has_nothing_to_compare = indexed.catalog.entries.iter().all(|entry| entry.is_internal);
+        if has_nothing_to_compare || models.embedding_model(account)? != model {
             return None;
         }
         let texts = Vec::from_iter(search.texts());
@@ -134,10 +137,10 @@ impl Service {
         let task = async move {
             let embed = async {
                 let models = context.links.models.get()?;
-                let records = context.store.local_control();
                 let mut missing = indexed.catalog.entries.clone();
                 missing.retain(|entry| lacks(entry, &model));
                 for entries in missing.chunks(ARTICLES_PER_CALL) {
+                    let records = context.store.local_control();
                     embed_accepted(&*models, &records, entries, &model).await?;
                 }
                 Ok::<_, Refusal>(())
@@ -160,8 +163,10 @@ impl Service {
     }
 }
 
+/// Returns true if an article is still to be embedded.
 fn lacks(entry: &Entry, model: &str) -> bool {
-    (entry.embedding.lock().as_ref()).is_none_or(|embedding| *embedding.model != *model)
+    !entry.is_internal
+        && (entry.embedding.lock().as_ref()).is_none_or(|embedding| *embedding.model != *model)
 }
 
 /// Embeds articles together, or else one by one. An article that fails while the endpoint accepts
@@ -199,10 +204,16 @@ async fn embed_articles(
 ) -> Result<(), Refusal> {
     let mut groups = Vec::new();
     for entry in entries {
-        let questions = read::published(records, &entry.id)?.map(|stored| stored.value.questions);
-        groups.push(texts(entry, &questions.unwrap_or_default()));
+        // The article may have become internal since the catalog was built.
+        let text = read::published(records, &entry.id)?.map(|stored| stored.value);
+        let public = text.filter(|text| !text.is_internal);
+        groups.push(public.map(|text| texts(entry, &text.questions)).unwrap_or_default());
     }
     let texts = groups.concat();
+    if texts.is_empty() {
+        return Ok(());
+    }
+
     let embedded = models.embed(None, &texts, ARTICLES_WAIT).await?;
     if embedded.model != model || embedded.vectors.len() != texts.len() {
         return Err(internal("the embeddings do not match the request"));

@@ -547,6 +547,20 @@ async fn saving_a_draft_as_internal_hides_the_article_until_it_is_published_agai
 }
 
 #[tokio::test(start_paused = true)]
+async fn internal_draft_of_an_earlier_release_hides_the_article() {
+    let fixture = fixture();
+    fixture.publish("limits.en", content("Voucher limits", "Voucher rules.")).await;
+    let store = &fixture.context.store;
+    let stored = store.existing::<crate::stored::Article>(0, "limits.en").await.unwrap().value;
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&crate::stored::Article { is_internal: true, ..stored });
+    store.commit(0, writes).await.unwrap();
+
+    assert_eq!(fixture.page("/help/en/limits").await.0, 404);
+    assert!(!fixture.page("/help/en?q=voucher").await.1.contains("limits"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips_none() {
     let fixture = fixture();
     for title in ["Bags", "Rejected", "Pets"] {
