@@ -79,11 +79,11 @@ const providers = {
     options: { account_sid: "AC1", auth_token: SECRET, from: "+15550000" },
     async sign(text, secret, webhookUrl, more = {}) {
       const form = { MessageSid: "SM1", From: CUSTOMER, To: "+15550000", Body: text, ...more };
-      return { body: new URLSearchParams(form), headers: { "x-twilio-signature": await peer("twilio", secret, webhookUrl, form) } };
+      return { body: new URLSearchParams(form), headers: { "x-twilio-signature": await peer("twilio", secret, webhookUrl.split("#")[0], form) } };
     },
     serve({ url, body, headers }, sent) {
       assert.equal(headers.authorization, `Basic ${btoa(`AC1:${SECRET}`)}`);
-      if (url.includes("/IncomingPhoneNumbers")) return { incoming_phone_numbers: [{ sms_url: "https://support.example.com/channels/twilio" }] };
+      if (url.includes("/IncomingPhoneNumbers")) return { incoming_phone_numbers: [{ sms_url: "https://support.example.com/channels/twilio#rc=3&rp=all" }] };
       if (url.includes("/Media/")) {
         seen.mediaRequests += 1;
         return seen.mediaRequests > 1 && Date.now() >= seen.mediaReadyAt ? PHOTO : { status: 404, code: 20404 };

@@ -111,6 +111,8 @@ pub enum Cause {
     NotSubscribed,
     /// The provider delivers the account's messages to another address.
     WebhookAddress,
+    /// The provider is not set up to repeat a webhook that has failed.
+    WebhookRetries,
     /// A webhook or another program takes the messages that the account polls for.
     PollConflict,
     /// The failure is inside the cluster, and says nothing about the provider.

@@ -51,6 +51,17 @@ pub trait AdapterFactory: Send + Sync + 'static {
         None
     }
 
+    /// Returns false if the provider does not sign the messages of an account that has these secret
+    /// options, so that anyone who has seen one request can write as any customer.
+    fn signs_messages(&self, _secret_options: &[String]) -> bool {
+        true
+    }
+
+    /// Returns the provider's own settings, as a fragment to append to every webhook address.
+    fn webhook_url_fragment(&self) -> &'static str {
+        ""
+    }
+
     /// Validates the options and creates an adapter, without contacting the provider.
     ///
     /// # Errors

@@ -104,13 +104,25 @@ impl AdapterFactory for Factory {
         }
     }
 
+    fn signs_messages(&self, secret_options: &[String]) -> bool {
+        match self.spec.name {
+            "wechat" => secret_options.iter().any(|name| name == "aes_key"),
+            "weibo" => false,
+            _ => true,
+        }
+    }
+
+    fn webhook_url_fragment(&self) -> &'static str {
+        if self.spec.name == twilio::SPEC.name { twilio::RETRY_FRAGMENT } else { "" }
+    }
+
     async fn build(&self, _account: &str, options: &Options, env: &Env) -> Created {
         (self.create)(Api::new(options, env).await?, options)
     }
 }
 
 #[cfg(test)]
-mod sender_id_test {
+mod tests {
     use super::*;
 
     #[test]
@@ -118,5 +130,22 @@ mod sender_id_test {
         let options = [("bot_token".to_owned(), "42:secret".to_owned())].into();
         let factory = factory(&telegram::SPEC, telegram::create);
         assert_eq!(factory.sender_id(&options).as_deref(), Some("42"));
+    }
+
+    #[test]
+    fn weibo_and_wechat_without_a_key_sign_no_message() {
+        let unsigned = |secret: &str| {
+            let mut all = factories();
+            all.retain(|factory| !factory.signs_messages(&[secret.to_owned()]));
+            Vec::from_iter(all.iter().map(|factory| factory.spec().name))
+        };
+        assert_eq!(unsigned("token"), ["wechat", "weibo"]);
+        assert_eq!(unsigned("aes_key"), ["weibo"]);
+    }
+
+    #[test]
+    fn twilio_is_given_an_address_that_it_retries() {
+        let fragment = factory(&twilio::SPEC, twilio::create).webhook_url_fragment();
+        assert!(twilio::is_retried(&format!("https://a.example/channels/sms{fragment}")));
     }
 }

@@ -87,7 +87,11 @@ async fn twilio_number_must_be_the_accounts_and_call_one_of_our_addresses() {
     fake.route("AC1.json", 200, json!({"sid": "AC1", "status": "active"}));
     for (numbers, expected) in [
         (json!([{"sms_url": format!("{OURS}#rc=3&rp=all")}]), ""),
-        (json!([{"sms_url": "https://demo.twilio.com/sms"}]), "Subscription: WebhookAddress"),
+        (json!([{"sms_url": "https://a.example/#rp=all"}]), "Subscription: WebhookAddress"),
+        (
+            json!([{"sms_url": "https://demo.twilio.com/sms"}]),
+            "Subscription: WebhookAddress, Subscription: WebhookRetries",
+        ),
         (json!([{"sms_url": format!("{OURS}#rp=ct,5xx")}]), ""),
         (json!([{"sms_url": OURS}]), "Subscription: WebhookRetries"),
         (json!([{"sms_url": format!("{OURS}#rc=3")}]), "Subscription: WebhookRetries"),
@@ -111,10 +115,11 @@ async fn messaging_service_of_a_twilio_number_replaces_its_address() {
     fake.route("AC1.json", 200, json!({"sid": "AC1"}));
     fake.route("/MG1/PhoneNumbers/PN1", 404, json!({"code": 20404}));
     fake.route("/MG2/PhoneNumbers/PN1", 200, json!({"sid": "PN1"}));
+    let ours = &*format!("{OURS}#rc=3&rp=all");
     for (of_number, of_service, defers, expected) in [
-        ("", OURS, false, ""),
-        (OURS, "", true, ""),
-        (OURS, "", false, "Subscription: NotSubscribed"),
+        ("", ours, false, ""),
+        (ours, "", true, ""),
+        (ours, "", false, "Subscription: NotSubscribed"),
     ] {
         let numbers = json!({"incoming_phone_numbers": [{"sid": "PN1", "sms_url": of_number}]});
         let services = json!({"services": [

@@ -34,6 +34,9 @@ const API_HOST: &str = "api.twilio.com";
 const MESSAGING_URL: &str = "https://messaging.twilio.com";
 /// Twilio limits concurrent requests. It queues what exceeds the number's rate, for up to 10 hours.
 const SEND_LIMITS: SendLimits = SendLimits { concurrent_max: 16, rate_max: None };
+/// Twilio's connection overrides: three retries after any failure. By default it retries only a
+/// failed connection. It neither sends nor signs the fragment.
+pub(crate) const RETRY_FRAGMENT: &str = "#rc=3&rp=all";
 /// The messaging services in which a check looks for a number, with one call each.
 const SERVICES_MAX: usize = 10;
 const SHORT_CODE_DIGITS_MAX: usize = 6;
@@ -315,8 +318,25 @@ impl Adapter for Twilio {
             }
             _ => Check::unknown(Subject::Subscription),
         };
-        vec![Check::new(Subject::Sending, probed.and(inbound_url.map(drop))), subscription]
+        // This is a finding of its own, because it also applies to a proxy's address.
+        let lacks_retries =
+            matches!(&inbound_url, Ok(Some(url)) if !url.is_empty() && !is_retried(url));
+        let retries = lacks_retries.then(|| {
+            let error = broken(Cause::WebhookRetries, "Twilio does not repeat a failed webhook");
+            Check::new(Subject::Subscription, Err(error))
+        });
+        let sending = Check::new(Subject::Sending, probed.and(inbound_url.map(drop)));
+        [sending, subscription].into_iter().chain(retries).collect()
     }
+}
+
+/// Returns true if Twilio calls an address again after the status 503, with which a node refuses a
+/// message that it cannot store. The retry count `rc` defaults to 1.
+pub(crate) fn is_retried(url: &str) -> bool {
+    let fragment = url.split_once('#').map_or("", |(_, fragment)| fragment);
+    let overrides = Fields::from_form(fragment.as_bytes());
+    let mut policies = overrides.get("rp").split(',');
+    overrides.get("rc") != "0" && policies.any(|policy| matches!(policy, "all" | "5xx"))
 }
 
 /// Returns a messaging service's webhook address, or `None` if it leaves that to its numbers.

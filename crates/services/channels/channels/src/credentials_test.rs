@@ -147,6 +147,30 @@ async fn messenger_proves_no_sender_after_an_api_key_has_set_its_secret() {
     assert!(!node.world.summary("c1-1").verified);
 }
 
+/// Makes the messenger's provider sign its messages, or stop signing them.
+async fn set_signing(node: &Fixture, is_signed: bool) {
+    let read = node.call(v1::GetChannelRequest { account: CHAT.to_owned() }).await.unwrap();
+    let mut set = v1::SetChannelRequest { revision: read.revision, ..node.setting(CHAT, &[]) };
+    let value = if is_signed { "" } else { "true" };
+    set.settings.as_mut().unwrap().options.insert("unsigned".to_owned(), value.to_owned());
+    node.call(set).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsigned_message_proves_no_sender() {
+    let node = Fixture::start().await;
+    let info = || node.context.links.channels.get().unwrap().info(CHAT).unwrap();
+    set_signing(&node, false).await;
+    node.write(CHAT, "ann", "where is my order?").await;
+    assert!(!node.world.summary("c1-1").verified);
+    assert!(info().has_forgeable_senders, "this keeps orders and codes locked");
+
+    set_signing(&node, true).await;
+    node.write(CHAT, "bob", "where is my order?").await;
+    assert!(node.world.summary("c1-2").verified);
+    assert!(info().doubts(&node.world.summary("c1-1")));
+}
+
 #[tokio::test(start_paused = true)]
 async fn held_forgery_stays_unverified_after_an_admin_replaces_the_secret() {
     let node = Fixture::start().await;

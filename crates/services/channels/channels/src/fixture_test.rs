@@ -47,6 +47,7 @@ const SPEC: AdapterSpec = AdapterSpec {
     experimental: false,
     options: &[
         OptionSpec::required("token", "").secret(),
+        OptionSpec::optional("unsigned", "", "").secret(),
         OptionSpec::optional("api_url", "", ""),
         OptionSpec::optional("mailbox", "", ""),
         OptionSpec::optional("address", "", ""),
@@ -292,6 +293,10 @@ impl AdapterFactory for Site {
 
     fn is_email(&self, options: &BTreeMap<String, String>) -> bool {
         options.contains_key("mailbox")
+    }
+
+    fn signs_messages(&self, secret_options: &[String]) -> bool {
+        !secret_options.iter().any(|name| name == "unsigned")
     }
 
     async fn build(

@@ -172,7 +172,10 @@ impl Service {
         let original = message.mail.as_ref().map(|mail| mail.original.clone()).unwrap_or_default();
         let message = &self.masked(message).await;
         match Box::pin(self.identify(account, message)).await {
-            Ok(incoming) => {
+            Ok(mut incoming) => {
+                if let Screening::Waived { received_wall_ms } = screening {
+                    self.doubt_if_outdated(&mut incoming, received_wall_ms);
+                }
                 Box::pin(self.store_message(incoming, message, original, screening)).await
             }
             Err(refused) if is_undeliverable(&refused) => {

@@ -65,6 +65,7 @@ causes!(
     Clock,
     NotSubscribed,
     WebhookAddress,
+    WebhookRetries,
     PollConflict,
     Internal,
 );

@@ -11,7 +11,7 @@ use requests::visibility::UNPROVEN_PREFIX;
 use service_kit::{SenderRisk, Thread};
 
 use crate::service::Service;
-use crate::stored::{Incoming, SenderProof, SenderRole};
+use crate::stored::{Account, Incoming, SenderProof, SenderRole};
 use crate::tokens;
 
 impl Incoming {
@@ -65,6 +65,15 @@ impl Service {
             Some(SenderCheck::Aligned | SenderCheck::Inconclusive) | None => {
                 SenderProof::Unspecified
             }
+        }
+    }
+
+    /// Withdraws the proof of data that was suspended before the account's options last changed. It
+    /// may have arrived while the account took unsigned messages.
+    pub(crate) fn doubt_if_outdated(&self, incoming: &mut Incoming, received_wall_ms: u64) {
+        let account = self.control::<Account>(&incoming.account).unwrap_or_default();
+        if incoming.proof() == SenderProof::Provider && received_wall_ms < account.options_wall_ms {
+            incoming.set_proof(SenderProof::Unspecified);
         }
     }
 

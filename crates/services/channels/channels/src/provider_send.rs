@@ -260,7 +260,11 @@ impl Service {
             is_automatic: outgoing.is_automatic,
             thread: outgoing.thread,
             reply_token: outgoing.reply_token,
-            webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
+            webhook_url: self
+                .webhook_urls(account, &self.settings(account).adapter)
+                .into_iter()
+                .next()
+                .unwrap_or_default(),
         })
     }
 }

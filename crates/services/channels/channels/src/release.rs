@@ -96,7 +96,8 @@ impl Service {
         let searched = self.without_credentials(&entry.account, Event::Message(message));
         match Box::pin(searched).await? {
             ControlFlow::Continue(Event::Message(message)) => {
-                self.accept(&entry.account, &message, Screening::Waived).await
+                let screening = Screening::Waived { received_wall_ms: entry.received_wall_ms };
+                self.accept(&entry.account, &message, screening).await
             }
             ControlFlow::Continue(_) => Ok(Fate::Ignored),
             ControlFlow::Break(fate) => Ok(fate),

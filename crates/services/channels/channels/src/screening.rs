@@ -25,8 +25,10 @@ pub(crate) type ScreeningReason = (SuspensionCause, &'static str);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Screening {
     Required,
-    /// A person has released the message.
-    Waived,
+    /// A person has released the message, which arrived at this time.
+    Waived {
+        received_wall_ms: u64,
+    },
 }
 
 /// Returns a message's size, without the files that are still at its provider.

@@ -147,14 +147,23 @@ impl Service {
         let account = self.control::<Account>(account).unwrap_or_default();
         let settings = account.settings();
         self.factories.contains_key(settings.adapter.as_str())
-            && !account.has_forgeable_senders
+            && !self.can_be_forged(&account)
             && settings.adapter != "twilio"
             && !self.exchanges_mail(settings)
     }
 
-    /// Returns true if an API key that may not act for customers has set an account's options.
+    /// Returns true if someone other than the provider can write as any customer of an account.
     pub(crate) fn has_forgeable_senders(&self, account: &str) -> bool {
-        self.control::<Account>(account).is_some_and(|account| account.has_forgeable_senders)
+        self.control::<Account>(account).is_some_and(|account| self.can_be_forged(&account))
+    }
+
+    /// Returns true if an account's messages are not signed, or if an API key that may not act for
+    /// customers has set its options.
+    fn can_be_forged(&self, account: &Account) -> bool {
+        let adapter = account.settings.as_ref().map_or("", |settings| &settings.adapter);
+        let factory = self.factories.get(adapter);
+        account.has_forgeable_senders
+            || factory.is_some_and(|factory| !factory.signs_messages(&account.secret_options))
     }
 
     /// Returns true if a normalized address leads to one of the cluster's mailboxes.

@@ -226,9 +226,10 @@ async fn get(
     let found = stored.as_ref().map(|stored| &stored.value);
     let channel = describe(service, name, &config, found, &service.webhook_logs(name));
     let account = value_or_default(stored.as_ref());
+    let urls = account.has_webhook.then(|| service.webhook_urls(name, &account.settings().adapter));
     Ok(v1::GetChannelResponse {
         channel: Some(channel),
-        webhook_urls: if account.has_webhook { service.webhook_urls(name) } else { Vec::new() },
+        webhook_urls: urls.unwrap_or_default(),
         settings: account.settings,
         secret_options_set: account.secret_options,
         revision: stored.map_or(0, |stored| stored.revision),

@@ -115,14 +115,16 @@ async fn receive(
 impl Service {
     /// Returns an account's webhook address at the public address, and then at each site, for providers
     /// that take a fallback.
-    pub(crate) fn webhook_urls(&self, account: &str) -> Vec<String> {
+    pub(crate) fn webhook_urls(&self, account: &str, adapter: &str) -> Vec<String> {
         let addresses = self.context.addresses();
         let mut sites = addresses.sites();
         sites.dedup_by(|one, other| one.site == other.site);
         let fallbacks = sites.iter().map(|site| site.url.as_str());
         let fallbacks = fallbacks.filter(|origin| *origin != addresses.public());
         let origins = std::iter::once(addresses.public()).chain(fallbacks);
-        origins.map(|origin| webhook_url(origin, account)).collect()
+        let factory = self.factories.get(adapter);
+        let fragment = factory.map_or("", |factory| factory.webhook_url_fragment());
+        origins.map(|origin| webhook_url(origin, account) + fragment).collect()
     }
 
     /// Returns every address under which a provider may call an account's webhook.

@@ -32,12 +32,13 @@ pub(crate) fn require_may_verify(caller: &Principal) -> Result<(), Refusal> {
 }
 
 impl Service {
-    /// Refuses an account on which an API key can write as any customer.
+    /// Refuses an account on which a stranger or an API key can write as any customer.
     pub(crate) fn require_genuine_senders(&self, account: &str) -> Result<(), Refusal> {
         let channel = self.context.links.channels.get()?.info(account);
         if channel.is_some_and(|channel| channel.has_forgeable_senders) {
             return Err(not_allowed(format!(
-                "an API key can forge the senders of {account}; an admin must enter its secrets again"
+                "the senders of {account} can be forged, because its messages are not signed or an \
+                 API key has set its secrets; an admin must enter secrets that sign them"
             )));
         }
         Ok(())
