@@ -447,6 +447,15 @@ groups:
           summary: "Customers' messages to channel account {{ $labels.account }} may not arrive"
           runbook: "runbook.md#channel-webhook-broken"
 
+      - alert: WebhookDeliveriesFailed
+        expr: max(antiphon_webhooks_failing) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Events have not reached a webhook, and are no longer retried"
+          runbook: "runbook.md#webhook-deliveries-failed"
+
       - alert: ChannelOutboxGrowing
         expr: |
           sum by (account) (antiphon_channel_outbox_threads) > 20

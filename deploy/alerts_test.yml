@@ -665,6 +665,20 @@ tests:
           - { labels: '{alertname="ChannelInboundBlocked", account="mail"}', value: 1 }
           - { labels: '{alertname="ChannelWebhookBroken", account="whatsapp"}', value: 1 }
 
+  - name: a webhook has a failed delivery
+    interval: 1m
+    input_series:
+      - series: 'antiphon_webhooks_failing{instance="fra"}'
+        values: "0x5 1x15"
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname="WebhookDeliveriesFailed", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertname="WebhookDeliveriesFailed", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="WebhookDeliveriesFailed"}', value: 1 }
+
   - name: a purge misses its deadline
     interval: 1m
     input_series:

@@ -55,7 +55,7 @@ const WITHOUT_OBJECT: [(&str, &str); 9] = [
     ),
     (
         "it passes something on, or notes a fact in passing",
-        "DismissFailedSearches MarkMentionRead MarkMyTicketRead MarkRoomRead \
+        "DiscardDeliveries DismissFailedSearches MarkMentionRead MarkMyTicketRead MarkRoomRead \
          MarkTicketNotificationsRead MentionColleagues ReleaseSuspendedMessage ReplayDeliveries \
          SendResumeLink SendVerificationCode SetVisitorDetails",
     ),

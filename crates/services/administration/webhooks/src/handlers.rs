@@ -1,4 +1,5 @@
-//! `WebhookService`: adds, lists, tests and removes webhooks, and replays failed deliveries.
+//! `WebhookService`: adds, lists, tests and removes webhooks, and replays or discards failed
+//! deliveries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,10 +23,11 @@ use crate::model::{ENDPOINTS_MAX, State};
 use crate::sender::{Outcome, Sender, Target};
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
 use crate::v1::{
-    AddWebhookRequest, AddWebhookResponse, DeliveryCount, Event, ListFailedDeliveriesRequest,
-    ListFailedDeliveriesResponse, ListWebhooksRequest, ListWebhooksResponse, RemoveWebhookRequest,
-    RemoveWebhookResponse, ReplayDeliveriesRequest, ReplayDeliveriesResponse, TestWebhookRequest,
-    TestWebhookResponse, WebhookStatus,
+    AddWebhookRequest, AddWebhookResponse, DeliveryCount, DiscardDeliveriesRequest,
+    DiscardDeliveriesResponse, Event, ListFailedDeliveriesRequest, ListFailedDeliveriesResponse,
+    ListWebhooksRequest, ListWebhooksResponse, RemoveWebhookRequest, RemoveWebhookResponse,
+    ReplayDeliveriesRequest, ReplayDeliveriesResponse, TestWebhookRequest, TestWebhookResponse,
+    WebhookStatus,
 };
 
 /// How long an endpoint has to respond to a test. Clients wait 5 s by default.
@@ -38,12 +40,15 @@ const COUNT_MAX: u32 = 1_000;
 const REPLAY_MAX: u32 = 250;
 /// The size at which a replay's transaction ends early, which is half of the store's limit.
 const REPLAY_BYTES_MAX: u64 = records::limits::TXN_BYTES_MAX / 2;
+/// Maximum number of deliveries that one call discards.
+const DISCARD_MAX: u32 = 250;
 /// How long after a removal the deliveries are deleted, in milliseconds. By then, the leaders of the
 /// cells have normally stopped creating them.
 const CLEANUP_DELAY_MS: u64 = 5_000;
 const FAILURES_PAGE: PageLimits = PageLimits { default: 100, max: 1_000 };
 
-// It has counts and the names of cells.
+// They have counts and the names of cells.
+impl service_kit::Rememberable for DiscardDeliveriesResponse {}
 impl service_kit::Rememberable for ReplayDeliveriesResponse {}
 
 service_kit::declare_handlers!(|service: &Service, request, call| {
@@ -52,6 +57,7 @@ service_kit::declare_handlers!(|service: &Service, request, call| {
     TestWebhookRequest => service.test(request).await,
     ListFailedDeliveriesRequest => service.list_failed(request).await,
     ReplayDeliveriesRequest => service.replay(request, call).await,
+    DiscardDeliveriesRequest => service.discard(request, call).await,
     RemoveWebhookRequest => service.remove(request, call).await,
 });
 
@@ -213,24 +219,30 @@ impl Service {
         if request.event_id.is_empty() {
             return self.replay_batch(request, call).await;
         }
-        let store = &self.context.store;
-        let group = event::group_of(&request.event_id)
-            .filter(|group| store.groups().contains(group))
-            .ok_or_else(|| field_invalid("event_id", "is not the ID of an event"))?;
-        let rule = || self.decide_replay_one(group, request);
-        store.write(call, group, &request.request_id, rule).await
+        let group = self.group_of(&request.event_id)?;
+        let rule = || async {
+            let failed = self.failed(group, &request.webhook_id, &request.event_id).await?;
+            Ok(self.reschedule(&[failed]))
+        };
+        self.context.store.write(call, group, &request.request_id, rule).await
     }
 
-    async fn decide_replay_one(
+    fn group_of(&self, event_id: &str) -> Result<u32, Refusal> {
+        event::group_of(event_id)
+            .filter(|group| self.context.store.groups().contains(group))
+            .ok_or_else(|| field_invalid("event_id", "is not the ID of an event"))
+    }
+
+    async fn failed(
         &self,
         group: u32,
-        request: &ReplayDeliveriesRequest,
-    ) -> Result<(Transaction, ReplayDeliveriesResponse), Refusal> {
-        let id = format!("{}/{}", request.webhook_id, request.event_id);
+        endpoint_id: &str,
+        event_id: &str,
+    ) -> Result<Stored<Delivery>, Refusal> {
+        let id = format!("{endpoint_id}/{event_id}");
         let stored = self.context.store.get::<Delivery>(group, &id).await?;
         let failed = stored.filter(|stored| stored.value.state() == State::Failed);
-        let failed = failed.ok_or_else(|| not_found("failed delivery", &request.event_id))?;
-        Ok(self.reschedule(&[failed]))
+        failed.ok_or_else(|| not_found("failed delivery", event_id))
     }
 
     /// Replays a batch in the first group that has failed deliveries and room for them.
@@ -299,6 +311,60 @@ impl Service {
         (writes, response)
     }
 
+    async fn discard(
+        &self,
+        request: &DiscardDeliveriesRequest,
+        call: &ForwardCall,
+    ) -> Result<DiscardDeliveriesResponse, Refusal> {
+        // An event ID that is empty by mistake must not delete everything.
+        if request.all != request.event_id.is_empty() {
+            return Err(field_invalid("event_id", "or `all` must be set, but not both"));
+        }
+        self.endpoint(&request.webhook_id).await?;
+        if request.all {
+            return self.discard_batch(request, call).await;
+        }
+
+        let group = self.group_of(&request.event_id)?;
+        let rule = || async {
+            Ok(deletion_of(&[self.failed(group, &request.webhook_id, &request.event_id).await?]))
+        };
+        self.context.store.write(call, group, &request.request_id, rule).await
+    }
+
+    /// Discards a batch in the first group that has failed deliveries.
+    async fn discard_batch(
+        &self,
+        request: &DiscardDeliveriesRequest,
+        call: &ForwardCall,
+    ) -> Result<DiscardDeliveriesResponse, Refusal> {
+        let store = &self.context.store;
+        let backlogs = self.backlogs(&request.webhook_id, 1).await;
+        let groups = backlogs.cells.into_iter().zip(backlogs.found);
+        let mut failing =
+            groups.filter_map(|(group, backlog)| backlog.failed.items.first().map(|_| group));
+
+        // An earlier attempt may have chosen another group.
+        let mut response = match store.remembered(call, &request.request_id).await? {
+            Some(earlier) => earlier,
+            None => {
+                // A call that discards nothing still commits its audit entry.
+                let group = failing.next().unwrap_or(CONTROL_GROUP);
+                let rule = || async {
+                    let scan = State::Failed.scan(&request.webhook_id, DISCARD_MAX);
+                    let page = store.scan::<Delivery>(group, scan).await?;
+                    let (writes, mut response) = deletion_of(&page.items);
+                    response.more = !page.next_cursor.is_empty();
+                    Ok((writes, response))
+                };
+                store.write(call, group, &request.request_id, rule).await?
+            }
+        };
+        response.more |= failing.next().is_some();
+        response.missing_cells = backlogs.missing_cells;
+        Ok(response)
+    }
+
     async fn remove(
         &self,
         request: &RemoveWebhookRequest,
@@ -357,4 +423,15 @@ impl Service {
         };
         ask_groups(&store.groups(), backlog).await
     }
+}
+
+/// Deletes failed deliveries, unless one has been replayed meanwhile.
+fn deletion_of(failed: &[Stored<Delivery>]) -> (Transaction, DiscardDeliveriesResponse) {
+    let mut writes = Transaction::default();
+    // Discarding is the way out of a store that deliveries have filled.
+    writes.use_reserve();
+    for stored in failed {
+        writes.require_unchanged(stored).delete::<Delivery>(&stored.value.id());
+    }
+    (writes, DiscardDeliveriesResponse { discarded: failed.len() as u32, ..Default::default() })
 }

@@ -11,12 +11,14 @@
 //! | `event` | Event types, filters and the CloudEvents format. |
 //! | `handlers`, `feed` | `WebhookService` and `EventService`. |
 //! | `worker`, `timers` | Creating, sending and cleaning up deliveries. |
+//! | `failures` | The problem and the metric for failed deliveries. |
 //! | `sender` | Signed HTTP requests to the addresses that `outbound::address_guard` allows. |
 //!
 //! Invariant: a URL can contain a secret, so it is stored encrypted and appears in no log, error or
 //! response. Only its origin does.
 
 mod event;
+mod failures;
 mod feed;
 #[cfg(test)]
 mod feed_test;
@@ -37,6 +39,7 @@ use service_kit::{Registry, ServiceContext};
 pub use event::{EVENT_TYPES, cloud_event};
 pub use metrics::METRICS;
 
+use crate::failures::{FailingGauge, FailureReport};
 use crate::handlers::Service;
 use crate::metrics::Metrics;
 use crate::sender::{HttpSender, Sender};
@@ -56,8 +59,11 @@ pub async fn register(context: &ServiceContext, registry: &mut Registry) -> io::
 
 fn register_with(context: &ServiceContext, registry: &mut Registry, sender: Arc<dyn Sender>) {
     let metrics = Metrics::new(&registry.metrics);
-    let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone()));
-    context.problems.add_source(&dispatcher);
+    let report = Arc::new(FailureReport::new(context.store.clone()));
+    context.problems.add_source(&report);
+    telemetry::metrics::register(&registry.metrics, &FailingGauge::new(report.clone()));
+
+    let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone(), report));
     registry.workers.push(dispatcher.clone());
     registry.timers.push(Arc::new(timers::DeliveryTimer {
         context: context.clone(),

@@ -19,13 +19,19 @@ const ATTEMPT_SECONDS: MetricDesc = MetricDesc {
 const OVERFLOWS: MetricDesc = MetricDesc {
     name: "antiphon_webhook_overflows_total",
     kind: MetricKind::Counter,
-    help: "Deliveries that did not fit in a webhook's backlog, by outcome: `failed` ones can be \
-           replayed, and `dropped` ones are lost.",
+    help: "Deliveries that did not fit in a webhook's backlog. Their outcome is `failed`, so they can \
+           be replayed.",
     labels: &["outcome"],
+};
+pub(crate) const FAILING: MetricDesc = MetricDesc {
+    name: "antiphon_webhooks_failing",
+    kind: MetricKind::Gauge,
+    help: "Webhooks that have failed deliveries in the groups that this node leads.",
+    labels: &[],
 };
 
 /// The metrics that the service adds to the node's registry.
-pub const METRICS: &[MetricDesc] = &[ATTEMPTS, ATTEMPT_SECONDS, OVERFLOWS];
+pub const METRICS: &[MetricDesc] = &[ATTEMPTS, ATTEMPT_SECONDS, OVERFLOWS, FAILING];
 
 /// The instruments. Clones share them.
 #[derive(Clone)]
@@ -35,7 +41,6 @@ pub(crate) struct Metrics {
     pub(crate) failed: IntCounter,
     pub(crate) attempt_seconds: Histogram,
     pub(crate) overflowed: IntCounter,
-    pub(crate) dropped: IntCounter,
 }
 
 impl Metrics {
@@ -52,7 +57,6 @@ impl Metrics {
             failed: attempts.with_label_values(&["failed"]),
             attempt_seconds,
             overflowed: overflows.with_label_values(&["failed"]),
-            dropped: overflows.with_label_values(&["dropped"]),
         }
     }
 }

@@ -16,8 +16,6 @@ pub(crate) const RETRY: RetryPolicy =
     RetryPolicy::growing(2_000, 7 * HOUR_MS).with_factor(4).with_attempts(11);
 /// The fraction by which a delay varies in each direction.
 const JITTER: f64 = 0.2;
-/// How long a failed delivery can be replayed, in milliseconds.
-const FAILURE_RETENTION_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 /// The state of a stored delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,10 +71,6 @@ service_kit::entity!(|delivery| Delivery {
     id: format!("{}/{}", delivery.endpoint_id, delivery.event_id),
     index_keys: vec![delivery.state().index_key(&delivery.endpoint_id)],
     due_at_ms: delivery.due_wall_ms,
-    expires_at_ms: match delivery.state() {
-        State::Pending => 0,
-        State::Failed => delivery.failed_wall_ms + FAILURE_RETENTION_MS,
-    },
 });
 
 impl Delivery {

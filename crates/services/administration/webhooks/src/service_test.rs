@@ -278,9 +278,44 @@ async fn the_leader_reports_a_single_failed_delivery() {
     for _ in 0..RETRY.attempts_max {
         fixture.advance(9 * HOUR_MS).await;
     }
+    fixture.advance(30 * 24 * HOUR_MS).await;
     assert!(is_reported());
+    let page = telemetry::metrics::MetricsPage::gather(&fixture.registry.metrics).into_text();
+    assert!(page.contains("antiphon_webhooks_failing 1\n"));
     fixture.memory.groups[1].set_quorum(false);
     assert!(!is_reported());
+}
+
+#[tokio::test(start_paused = true)]
+async fn discarding_deletes_only_failed_deliveries_and_ends_the_problem() {
+    let fixture = Fixture::start();
+    let webhook_id = fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", 400);
+    fixture.emit(2, "conversation.opened", 101);
+    fixture.advance(0).await;
+    let discard = async |request_id: &str, event_id: &str, all| {
+        let (request_id, event_id) = (request_id.to_owned(), event_id.to_owned());
+        let webhook_id = webhook_id.clone();
+        let done = fixture.call(DiscardDeliveriesRequest { request_id, webhook_id, event_id, all });
+        done.await.map(|done| (done.discarded, done.more)).map_err(|refused| refused.reason())
+    };
+    let pending = fixture.received().remove(0);
+    let request =
+        ListFailedDeliveriesRequest { webhook_id: webhook_id.clone(), ..Default::default() };
+    let failed = fixture.call(request).await.unwrap().deliveries.remove(0).event_id;
+
+    assert_eq!(discard("a", "", false).await, Err(ErrorReason::FieldInvalid));
+    assert_eq!(discard("b", &pending, false).await, Err(ErrorReason::NotFound));
+    assert_eq!(discard("c", &failed, false).await, Ok((1, false)));
+    for attempt in ["first", "retry"] {
+        assert_eq!(discard("d", "", true).await, Ok((250, true)), "{attempt}");
+    }
+    assert_eq!(discard("e", "", true).await, Ok((49, true)));
+    assert_eq!(discard("f", "", true).await, Ok((1, false)));
+    fixture.advance(0).await;
+    assert_eq!(fixture.backlog().await, (200, 0));
+    assert!(!fixture.context.problems.list().join("\n").contains(&webhook_id));
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,6 +27,8 @@ const CONCURRENT_MAX: usize = 16;
 /// The number of running timers above which an endpoint gets only one. The runner allows 64, so every
 /// endpoint can always make progress.
 const SHARED_SLOTS: usize = 64 - ENDPOINTS_MAX as usize;
+/// How long an endpoint gets no requests after the store had no room for an attempt's result.
+const FULL_STORE_PAUSE_MS: u64 = 60_000;
 /// How long the cleanup waits for a group that did not respond.
 const CLEANUP_RETRY: RetryPolicy = RetryPolicy::fixed(60_000);
 
@@ -36,7 +38,7 @@ pub(crate) struct DeliveryTimer {
     pub(crate) sender: Arc<dyn Sender>,
     pub(crate) metrics: Metrics,
     pub(crate) dispatcher: Arc<Dispatcher>,
-    /// Until when endpoints have asked for no requests, in Unix milliseconds, by their IDs.
+    /// Until when endpoints get no requests, in Unix milliseconds, by their IDs.
     pub(crate) pauses: Mutex<BTreeMap<String, u64>>,
 }
 
@@ -127,15 +129,13 @@ impl Timer for DeliveryTimer {
         };
         let mut writes = Transaction::default();
         writes.update(&due, &next).use_reserve();
-        match store.commit(group, writes).await {
-            // A delivery that cannot be rescheduled would be sent again every second.
-            Err(refused) if refused.reason() == ErrorReason::RecordQuotaExceeded => {
-                self.delete(group, &due).await?;
-                self.metrics.dropped.inc();
-                Err(refused)
-            }
-            committed => committed.map(drop),
+        let committed = store.commit(group, writes).await;
+        // A delivery that cannot be rescheduled stays due, and would be sent again every second.
+        if committed.as_ref().is_err_and(|it| it.reason() == ErrorReason::RecordQuotaExceeded) {
+            let end_ms = self.context.now_ms() + FULL_STORE_PAUSE_MS;
+            self.pauses.lock().entry(endpoint_id.clone()).or_insert(end_ms);
         }
+        committed.map(drop)
     }
 }
 

@@ -1,25 +1,24 @@
 //! The worker that turns a group's events into deliveries.
 //!
-//! Invariant: an endpoint that is down never stalls the worker or fills the group's quota. When its
-//! backlog is full, new deliveries go to its failure list. When that is full too, they are dropped.
-//! If the store itself is full, the events wait in the feed.
+//! Invariant: an endpoint that is down never stalls the worker, and loses no event. When its backlog
+//! is full, new deliveries go to its failure list, which only the group's quota bounds. If the store
+//! itself is full, the events wait in the feed.
 //!
 //! After a stall, the worker would outrun any endpoint. It then waits for those that respond, as
 //! long as they keep up with the events.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use platform::Throttle;
 use proto_api::v1::Refusal;
 use requests::errors::exhausted;
 use service_kit::{
-    Entity, FeedEvent, Headroom, MINUTE_MS, ProblemSource, Quota, ServiceContext, Snapshot,
-    Transaction, Worker, group_name,
+    Entity, FeedEvent, Headroom, MINUTE_MS, ServiceContext, Snapshot, Transaction, Worker,
 };
 
 use crate::event::{self, ITEM_EVENTS};
+use crate::failures::FailureReport;
 use crate::metrics::Metrics;
 use crate::model::State;
 use crate::stored::{Delivery, Endpoint};
@@ -27,14 +26,11 @@ use crate::stored::{Delivery, Endpoint};
 /// Maximum number of pending deliveries in a group, which the endpoints share equally. The runner
 /// examines 10,000 due timers at a time, so no backlog can hide another endpoint's deliveries.
 const PENDING_MAX: u64 = 8_000;
-/// The part of a group's quota that allows one more pending and one more failed delivery per
-/// endpoint. With deliveries of 1 KiB, 16 endpoints then use an eighth of the quota.
+/// The part of a group's quota that allows one more pending delivery per endpoint. With deliveries
+/// of 1 KiB, 16 endpoints then use a sixteenth of the quota.
 const QUOTA_BYTES_PER_DELIVERY: u64 = 256 * 1024;
-/// The number of deliveries per endpoint and state that even a small quota allows.
+/// The number of pending deliveries per endpoint that even a small quota allows.
 const DELIVERIES_MIN: u64 = 100;
-/// The number of failed deliveries per endpoint that even a large quota allows. Each batch of
-/// events counts them.
-const FAILED_MAX: u64 = 8_192;
 /// The age of an event from which the worker is catching up after a stall.
 const LATE_MS: u64 = 5 * MINUTE_MS;
 /// The consecutive failed attempts after which the worker no longer waits for an endpoint.
@@ -43,7 +39,6 @@ const FAILURES_MAX: u32 = 16;
 const LAG_GROWTH_MS_MAX: u64 = 30 * MINUTE_MS;
 /// The time without a wait for an endpoint after which its [`Pace`] is forgotten.
 const PACE_IDLE_MS: u64 = 2 * MINUTE_MS;
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The numbers of deliveries by index key, in one snapshot of a group and the batch written from it.
 #[derive(Default)]
@@ -80,32 +75,33 @@ pub(crate) struct Dispatcher {
     context: ServiceContext,
     metrics: Metrics,
     counts: Mutex<BTreeMap<u32, Counts>>,
-    /// The length of the longest failure list that this node last counted as a leader, by group.
-    most_failed: Mutex<BTreeMap<u32, u64>>,
+    report: Arc<FailureReport>,
     /// The failed attempts on this node since the last successful one, by endpoint.
     failures: Mutex<BTreeMap<String, u32>>,
     /// The endpoints that late events are waiting for, by group and endpoint.
     paces: Mutex<BTreeMap<(u32, String), Pace>>,
-    log: Throttle,
 }
 
 impl Dispatcher {
-    pub(crate) fn new(context: ServiceContext, metrics: Metrics) -> Self {
+    pub(crate) fn new(
+        context: ServiceContext,
+        metrics: Metrics,
+        report: Arc<FailureReport>,
+    ) -> Self {
         Self {
             context,
             metrics,
             counts: Mutex::default(),
-            most_failed: Mutex::default(),
+            report,
             failures: Mutex::default(),
             paces: Mutex::default(),
-            log: Throttle::default(),
         }
     }
 
-    /// Returns the most failed deliveries that one endpoint may have in a group.
-    fn failed_max(&self, group: u32) -> u64 {
+    /// Returns the most pending deliveries that each of some endpoints may normally have in a group.
+    fn share(&self, group: u32, endpoints: usize) -> u64 {
         let allowed = self.context.store.quota_bytes(group) / QUOTA_BYTES_PER_DELIVERY;
-        allowed.clamp(DELIVERIES_MIN, FAILED_MAX)
+        allowed.max(DELIVERIES_MIN).min(PENDING_MAX / endpoints as u64)
     }
 
     /// Notes whether an attempt to deliver to an endpoint has succeeded.
@@ -166,34 +162,6 @@ impl Dispatcher {
         pace.is_too_slow |= lag_ms - pace.least_lag_ms > LAG_GROWTH_MS_MAX;
         !pace.is_too_slow
     }
-
-    fn report_drop(&self, group: u32, endpoint: &Endpoint) {
-        self.metrics.dropped.inc();
-        if self.log.is_due(LOG_INTERVAL) {
-            tracing::error!(
-                group = %group_name(group),
-                webhook = %endpoint.id,
-                "dropped a webhook delivery, because the failure list is full"
-            );
-        }
-    }
-}
-
-impl ProblemSource for Dispatcher {
-    fn quotas(&self) -> Vec<Quota> {
-        let led = self.context.store.led_groups();
-        let mut most_failed = self.most_failed.lock();
-        most_failed.retain(|group, _| led.iter().any(|(led_group, _)| led_group == group));
-        let quota = |(group, failed): (&u32, &u64)| Quota {
-            name: "webhook_failures",
-            scope: group_name(*group),
-            used: *failed,
-            limit: self.failed_max(*group),
-            advice: "at 100%, a webhook's events are dropped; see `antiphon webhook list`, and \
-                     replay its failures or remove it",
-        };
-        most_failed.iter().map(quota).collect()
-    }
 }
 
 impl Worker for Dispatcher {
@@ -211,14 +179,7 @@ impl Worker for Dispatcher {
     }
 
     fn observe(&self, group: u32, records: &Snapshot) {
-        let endpoints = self.context.store.local_control().all::<Endpoint>().unwrap_or_default();
-        let keys = endpoints.iter().map(|stored| State::Failed.index_key(&stored.value.id));
-        let longest = keys.map(|key| records.0.count(Delivery::KIND, &key)).max();
-        let mut most_failed = self.most_failed.lock();
-        match longest {
-            Some(failed) => most_failed.insert(group, failed as u64),
-            None => most_failed.remove(&group),
-        };
+        self.report.observe(group, records);
     }
 
     fn handle(
@@ -232,8 +193,7 @@ impl Worker for Dispatcher {
         if endpoints.is_empty() {
             return Ok(());
         }
-        let failed_max = self.failed_max(group);
-        let share = failed_max.min(PENDING_MAX / endpoints.len() as u64);
+        let share = self.share(group, endpoints.len());
         let now_ms = self.context.now_ms();
         let event = event::to_api(&self.context.cluster_id, group, entry);
 
@@ -263,31 +223,13 @@ impl Worker for Dispatcher {
                 ..Delivery::default()
             };
             writes.use_headroom(Headroom::Traffic);
-            let mut reserve = |state: State, limit: u64| {
-                counts.reserve(records, state.index_key(&endpoint.id), limit)
-            };
-            if reserve(State::Pending, pending_max) {
+            if counts.reserve(records, State::Pending.index_key(&endpoint.id), pending_max) {
                 writes.put(&delivery.scheduled(now_ms));
-            } else if reserve(State::Failed, failed_max) {
+            } else {
                 self.metrics.overflowed.inc();
                 writes.put(&delivery.failed("the backlog was full".to_owned(), now_ms));
-            } else {
-                self.report_drop(group, endpoint);
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn failure_list_does_not_grow_with_the_disks() {
-        let env = platform::memory::env(1);
-        let (context, _memory) = service_kit::testing::context(env, config::Config::default());
-        let metrics = Metrics::new(&telemetry::metrics::Registry::default());
-        assert_eq!(Dispatcher::new(context, metrics).failed_max(1), FAILED_MAX);
     }
 }

@@ -1,0 +1,85 @@
+//! Reports the webhooks that have failed deliveries, in `antiphon status` and as a metric.
+//!
+//! A failed delivery is an event that another system lacks, and it stays until a person decides about
+//! it. So a single one is a problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use prometheus::IntGauge;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use service_kit::{Entity as _, ProblemSource, Snapshot, Store};
+
+use crate::metrics::FAILING;
+use crate::model::State;
+use crate::stored::{Delivery, Endpoint};
+
+/// The webhooks with failed deliveries in the groups that this node leads.
+pub(crate) struct FailureReport {
+    store: Store,
+    /// The IDs of the webhooks, by group.
+    by_group: Mutex<BTreeMap<u32, Vec<String>>>,
+}
+
+impl FailureReport {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, by_group: Mutex::default() }
+    }
+
+    /// Notes which webhooks have failed deliveries. It counts none, because the lists can be long.
+    pub(crate) fn observe(&self, group: u32, records: &Snapshot) {
+        let endpoints = self.store.local_control().all::<Endpoint>().unwrap_or_default();
+        let has_failures = |id: &String| {
+            records.0.find(Delivery::KIND, &State::Failed.index_key(id)).next().is_some()
+        };
+        let ids = endpoints.into_iter().map(|stored| stored.value.id);
+        let failing = Vec::from_iter(ids.filter(has_failures));
+        self.by_group.lock().insert(group, failing);
+    }
+
+    fn failing(&self) -> BTreeSet<String> {
+        let led = self.store.led_groups();
+        let mut by_group = self.by_group.lock();
+        by_group.retain(|group, _| led.iter().any(|(led_group, _)| led_group == group));
+        by_group.values().flatten().cloned().collect()
+    }
+}
+
+impl ProblemSource for FailureReport {
+    fn problems(&self) -> Vec<String> {
+        let describe = |id| {
+            format!(
+                "the webhook {id} has failed deliveries; repair its endpoint and run `antiphon \
+                 webhook replay {id}`, or run `antiphon webhook discard {id}`"
+            )
+        };
+        self.failing().into_iter().map(describe).collect()
+    }
+}
+
+/// The metric [`FAILING`], which is computed when it is scraped.
+#[derive(Clone)]
+pub(crate) struct FailingGauge {
+    report: Arc<FailureReport>,
+    gauge: IntGauge,
+}
+
+impl FailingGauge {
+    pub(crate) fn new(report: Arc<FailureReport>) -> Self {
+        let gauge = IntGauge::new(FAILING.name, FAILING.help).expect("the name is valid");
+        Self { report, gauge }
+    }
+}
+
+impl Collector for FailingGauge {
+    fn desc(&self) -> Vec<&Desc> {
+        self.gauge.desc()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        self.gauge.set(self.report.failing().len() as i64);
+        self.gauge.collect()
+    }
+}
