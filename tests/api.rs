@@ -19,6 +19,7 @@ async fn api_and_settings_work_with_a_node() -> anyhow::Result<()> {
     incident_is_opened_once_and_shown_with_one_row_per_line(&node).await?;
     set_keeps_other_fields_and_refuses_a_stale_file(&node).await?;
     list_is_read_page_by_page(&node).await?;
+    bulk_deletion_needs_a_confirmation_that_has_the_count(&node).await?;
     stream_prints_a_line_for_each_response(&machine, &node).await
 }
 
@@ -54,6 +55,27 @@ async fn incident_is_opened_once_and_shown_with_one_row_per_line(
     let shown = node.succeed(&format!("api GetIncident incident_id={id}")).await?;
     ensure!(has_row(&shown, ["incident.details.title", "Fire"]), "{shown}");
     ensure!(has_row(&shown, ["incident.details.notice.texts.de", "Störung"]), "{shown}");
+    Ok(())
+}
+
+async fn bulk_deletion_needs_a_confirmation_that_has_the_count(
+    node: &Node<'_>,
+) -> anyhow::Result<()> {
+    let set_macros = async |fields: &str| {
+        let revision = node.succeed("api ListMacros --print revision").await?;
+        node.run(&format!("api SetMacros revision={} {fields}", revision.trim()), "").await
+    };
+    let two = "macros.0.name=A macros.0.actions.note=A macros.1.name=B macros.1.actions.note=B";
+    set_macros(&format!("{two} --yes")).await?.into_stdout(two)?;
+    set_macros("").await?.ensure_stderr("Delete 2 of the 2 macros?")?;
+    node.ensure_prints("api ListMacros", &["A", "B"]).await?;
+    set_macros("--yes").await?.into_stdout("SetMacros --yes")?;
+
+    for line in ["retention set --tickets 30", "api SetRetentionSettings settings.ticket_days=30"] {
+        let refused = node.run(line, "").await?;
+        refused.ensure_stderr("Tickets created before then: 0.")?;
+        refused.ensure_stderr("NOT_CONFIRMED")?;
+    }
     Ok(())
 }
 

@@ -8,6 +8,7 @@ pub mod settings;
 mod view;
 
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -26,10 +27,18 @@ use crate::error::{CliError, Exit, exit_for_missing_cells};
 use crate::schema::{self, Method};
 use crate::{OutputFormat, json};
 
+/// Asks for confirmation if the encoded request of the method with this gRPC path would delete many
+/// items. The `cli-services` crate provides it, because it has the types that can count them.
+pub type ConfirmDeletion = for<'a> fn(&'a CliConnection, &'static str, Vec<u8>) -> Confirming<'a>;
+
+/// A confirmation that has been started.
+pub type Confirming<'a> = Pin<Box<dyn Future<Output = Result<(), CliError>> + 'a>>;
+
 /// Call any method of the API.
 ///
 /// Without a method, lists all methods. `antiphon api METHOD --help` describes a method and its
-/// fields. A stream is followed until you interrupt it. No method asks for confirmation.
+/// fields. A stream is followed until you interrupt it. A call that would delete many items
+/// asks first.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true, after_help = input::SYNTAX)]
 pub struct ApiArgs {
@@ -53,6 +62,9 @@ pub struct ApiArgs {
     /// Maximum time to wait for a response, up to 2m.
     #[arg(long, default_value = "15s", value_parser = parse_duration, value_name = "DURATION")]
     timeout: Duration,
+    /// Do not ask before deleting many items.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
     #[command(flatten)]
@@ -64,11 +76,11 @@ pub struct ApiArgs {
 
 impl ApiArgs {
     /// Runs the command, and returns its exit code.
-    pub fn run(&self) -> Running<'_> {
+    pub fn run(&self, confirm: ConfirmDeletion) -> Running<'_> {
         Box::pin(async move {
             match self.method.as_deref().map(Method::find).transpose()? {
                 Some(method) if self.help => out!("{}", describe(&method)),
-                Some(method) => return self.call(&method).await,
+                Some(method) => return self.call(&method, confirm).await,
                 None if self.help => {
                     Self::augment_args(Command::new("antiphon api")).print_long_help()?
                 }
@@ -127,7 +139,7 @@ impl ApiArgs {
         check_value_path(response, path)
     }
 
-    async fn call(&self, method: &Method) -> Result<Exit, CliError> {
+    async fn call(&self, method: &Method, confirm: ConfirmDeletion) -> Result<Exit, CliError> {
         let mut request = match &self.input {
             Some(file) => input::read_message(method.descriptor.input(), file)?,
             None => DynamicMessage::new(method.descriptor.input()),
@@ -145,6 +157,9 @@ impl ApiArgs {
                     OutputFormat::Table => out!("{}", self.render(&response)),
                 }
             }
+        }
+        if !self.yes {
+            confirm(&conn, method.path, encode(&request).into()).await?;
         }
         let pages = if self.paginate { Pages::All } else { Pages::First };
         let response = conn.send(method, request, pages).await?;

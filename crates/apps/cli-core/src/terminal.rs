@@ -98,9 +98,10 @@ impl Terminal {
             return Ok(());
         }
         if !self.interactive {
-            let failure = CliError::usage(
-                "this change requires confirmation, but the session is not interactive",
-            );
+            let failure = CliError::usage(format!(
+                "this change requires confirmation, but the session is not interactive: {}",
+                sanitize(question)
+            ));
             return Err(failure
                 .with_reason("NOT_CONFIRMED")
                 .with_hint("the same command with --yes"));

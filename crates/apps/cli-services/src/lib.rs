@@ -18,6 +18,7 @@ pub mod channel;
 mod command;
 mod customer;
 mod data_export;
+pub mod deletion;
 mod event;
 mod export;
 mod forecast;

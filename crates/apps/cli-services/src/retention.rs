@@ -6,10 +6,16 @@ use ::retention::v1 as api;
 use clap::{ArgGroup, Args};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::terminal::Terminal;
+use cli_core::table::format_number;
 use cli_core::{OutputFormat, json};
+use client::Client;
+use platform::WallClock;
+use platform::real::SystemClock;
+use tickets::v1::SearchTicketsRequest;
+use time_units::DAY_MS;
 
 use crate::command::{Command, command, group, with_args};
+use crate::deletion::{self, Question};
 
 /// The period that means forever.
 const FOREVER: u32 = 0;
@@ -102,29 +108,49 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
     let mut settings = current.settings.unwrap_or_default();
     let given = [args.tickets, args.profiles, args.files, args.reports, args.audit];
-    let mut shortened = Vec::new();
-    for ((name, period), days) in periods(&mut settings).into_iter().zip(given) {
-        let days = days.unwrap_or(*period);
-        if is_shorter(days, *period) {
-            let name = match name {
-                "reports" => "reports, reviews, training, incidents and schedules",
-                name => name,
-            };
-            shortened.push(format!("{name} older than {days} days"));
-        }
-        *period = days;
+    for ((_, period), days) in periods(&mut settings).into_iter().zip(given) {
+        *period = days.unwrap_or(*period);
     }
     settings.purge_hours = args.purge_hours.unwrap_or(settings.purge_hours);
-    if !shortened.is_empty() {
-        let question = format!("Permanently delete {}?", shortened.join(", "));
-        Terminal::detect().confirm(&question, args.yes)?;
-    }
     let request = api::SetRetentionSettingsRequest {
         request_id: String::new(),
         settings: Some(settings),
         revision: current.revision,
     };
+    deletion::confirm(conn, &request, args.yes).await?;
     conn.submit(request, "changed the retention periods").await
+}
+
+/// Asks about the periods that are shorter in `wanted` than in the cluster.
+pub(crate) async fn shortened(client: &Client, mut wanted: api::RetentionSettings) -> Question {
+    let current = client.call(api::GetRetentionSettingsRequest {}).await?;
+    let mut current = current.settings.unwrap_or_default();
+    let mut parts = Vec::new();
+    for ((name, days), (_, before)) in periods(&mut wanted).into_iter().zip(periods(&mut current)) {
+        if is_shorter(*days, *before) {
+            let name = match name {
+                "reports" => "reports, reviews, training, incidents and schedules",
+                name => name,
+            };
+            parts.push(format!("{name} older than {days} days"));
+        }
+    }
+    if parts.is_empty() {
+        return Ok(None);
+    }
+
+    let mut question = format!("Permanently delete {}?", parts.join(", "));
+    if is_shorter(wanted.ticket_days, current.ticket_days) {
+        // A ticket's period starts when it is resolved, so some of these will stay.
+        let now_ms = SystemClock.now_ms();
+        let before_wall_ms = now_ms.saturating_sub(u64::from(wanted.ticket_days) * DAY_MS).max(1);
+        let search = SearchTicketsRequest { before_wall_ms, page_size: 1, ..Default::default() };
+        let found = client.call(search).await?;
+        let bound = if found.missing_cells.is_empty() { "" } else { "at least " };
+        question +=
+            &format!(" Tickets created before then: {bound}{}.", format_number(found.count));
+    }
+    Ok(Some(question))
 }
 
 #[cfg(test)]

@@ -8,12 +8,12 @@ use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
 use cli_core::table::{format_number, new_table, render_table};
-use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 use tokio::time::Instant;
 use webhooks::v1 as api;
 
 use crate::command::{Command, command, group, printed, with_args};
+use crate::deletion;
 use crate::event::{self, EventTypeArgs};
 
 /// How long a replay waits for the endpoint's backlog to shrink before it gives up.
@@ -28,6 +28,7 @@ pub(crate) const COMMAND: Command = group("webhook")
         command("test", &with_args(test)),
         command("failures", &with_args(failures)),
         command("replay", &with_args(replay)),
+        command("discard", &with_args(discard)),
         command("remove", &with_args(remove)),
         event::COMMAND,
     ]);
@@ -227,6 +228,41 @@ async fn replay(conn: &CliConnection, args: ReplayArgs) -> Result<Exit, CliError
     Ok(exit_for_missing_cells(&total.missing_cells))
 }
 
+/// Permanently delete failed deliveries.
+#[derive(Args)]
+struct DiscardArgs {
+    /// Webhook ID.
+    id: String,
+    /// Discard only this event. Defaults to all failed deliveries.
+    #[arg(long, value_name = "EVENT_ID")]
+    event: Option<String>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn discard(conn: &CliConnection, args: DiscardArgs) -> Result<Exit, CliError> {
+    let request = api::DiscardDeliveriesRequest {
+        request_id: String::new(),
+        webhook_id: args.id,
+        all: args.event.is_none(),
+        event_id: args.event.unwrap_or_default(),
+    };
+    deletion::confirm(conn, &request, args.yes).await?;
+
+    let mut total = conn.client.call(request.clone()).await?;
+    while total.more {
+        let batch = conn.client.call(request.clone()).await?;
+        let discarded = total.discarded + batch.discarded;
+        total = api::DiscardDeliveriesResponse { discarded, ..batch };
+    }
+    match conn.output {
+        OutputFormat::Json => json::print("DiscardDeliveriesResponse", &total)?,
+        OutputFormat::Table => outln!("deliveries discarded: {}", total.discarded),
+    }
+    Ok(exit_for_missing_cells(&total.missing_cells))
+}
+
 /// Remove a webhook and discard its pending and failed deliveries.
 #[derive(Args)]
 struct RemoveArgs {
@@ -241,9 +277,9 @@ struct RemoveArgs {
 
 async fn remove(conn: &CliConnection, args: RemoveArgs) -> Result<Exit, CliError> {
     let id = args.id;
-    Terminal::detect().confirm(&format!("Remove {id} and discard its deliveries?"), args.yes)?;
     let done = format!("removed {id}");
     let request =
         api::RemoveWebhookRequest { request_id: args.idempotency.request_id, webhook_id: id };
+    deletion::confirm(conn, &request, args.yes).await?;
     conn.submit(request, &done).await
 }

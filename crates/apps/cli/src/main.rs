@@ -187,8 +187,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Version(args) => version(&args),
         Command::Cluster(command) => run_cluster_command(command, terminal).await,
         Command::Services(command) => command.run().await,
-        Command::Api(args) => args.run().await,
-        Command::Settings(command) => command.run().await,
+        Command::Api(args) => args.run(cli_services::deletion::confirm_encoded).await,
+        Command::Settings(command) => command.run(cli_services::deletion::confirm_encoded).await,
         _ => Err(not_a_client()),
     }
 }

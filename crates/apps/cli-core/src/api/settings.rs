@@ -11,9 +11,10 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, Command, Subcommand};
 use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage as _, Value};
+use proto_api::rpc::encode;
 
 use super::input::{self, Assignment};
-use super::{Completion, request_fields, set_request_id, value_paths, view};
+use super::{Completion, ConfirmDeletion, request_fields, set_request_id, value_paths, view};
 use crate::args::{ConnectionArgs, IdempotencyArgs};
 use crate::call::{Pages, Running};
 use crate::connection::CliConnection;
@@ -106,6 +107,9 @@ pub struct SetArgs {
     /// Fails if the settings have changed since.
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
+    /// Do not ask before deleting many items.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
     #[command(flatten)]
@@ -132,11 +136,11 @@ fn placeholder(key: &str) -> String {
 
 impl SettingsCommand {
     /// Runs the command, and returns its exit code.
-    pub fn run(&self) -> Running<'_> {
+    pub fn run(&self, confirm: ConfirmDeletion) -> Running<'_> {
         Box::pin(async move {
             match self {
                 Self::Get(args) => get(args).await?,
-                Self::Set(args) => set(args).await?,
+                Self::Set(args) => set(args, confirm).await?,
             }
             Ok(Exit::Ok)
         })
@@ -163,7 +167,7 @@ async fn get(args: &GetArgs) -> Result<(), CliError> {
     settings.show(&CliConnection::from_args(&args.conn)?, args.key.as_deref()).await
 }
 
-async fn set(args: &SetArgs) -> Result<(), CliError> {
+async fn set(args: &SetArgs, confirm: ConfirmDeletion) -> Result<(), CliError> {
     let Some(name) = &args.name else {
         return Ok(SetArgs::augment_args(Command::new("antiphon settings set")).print_long_help()?);
     };
@@ -184,6 +188,9 @@ async fn set(args: &SetArgs) -> Result<(), CliError> {
     };
     settings.change(&mut request, key, &assignments)?;
     set_request_id(&mut request, &args.idempotency)?;
+    if !args.yes {
+        confirm(&conn, settings.set.path, encode(&request).into()).await?;
+    }
     conn.send(&settings.set, request, Pages::First).await.map_err(explain_refusal)?;
     eprintln!("saved the settings");
     settings.show(&conn, key).await

@@ -5,7 +5,8 @@ use clap::{Args, ValueEnum};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
-use cli_core::table::{format_number, new_table, or_dash, render_table, truncate};
+use cli_core::table::{format_number, new_table, or_dash, pluralize, render_table, truncate};
+use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 use proto_api::v1::ErrorReason;
 
@@ -38,6 +39,9 @@ pub struct SuspendedArgs {
     #[arg(long, value_name = "CAUSE", value_enum, value_delimiter = ',')]
     #[arg(conflicts_with_all = ["entry", "page_token"])]
     delete_cause: Vec<Cause>,
+    /// Do not ask before --delete-from or --delete-cause deletes the entries.
+    #[arg(long)]
+    yes: bool,
     /// Continue an earlier listing.
     #[arg(long, value_name = "TOKEN", conflicts_with = "entry")]
     page_token: Option<String>,
@@ -111,36 +115,43 @@ pub async fn run(conn: &CliConnection, args: SuspendedArgs) -> Result<Exit, CliE
     conn.show(request, print_page).await
 }
 
-/// Deletes the matching entries page by page. After a failure, running it again continues.
+/// Counts the matching entries, and deletes exactly those. After a failure, running it again continues.
 async fn delete_all(conn: &CliConnection, args: &SuspendedArgs) -> Result<Exit, CliError> {
     let mut request = api::ListSuspendedMessagesRequest {
         account: args.account.clone().unwrap_or_default(),
         automatic: args.automatic,
         ..Default::default()
     };
-    let mut deleted = 0_u64;
+    let mut ids = Vec::new();
     let mut missing_cells = Vec::new();
     loop {
         let page = conn.client.call(request.clone()).await;
         let Some(page) = page_or_early_end(page, !missing_cells.is_empty())? else { break };
         missing_cells.extend(page.missing_cells);
         for entry in page.messages {
-            if !is_match(&entry, args.delete_from.as_deref(), &args.delete_cause) {
-                continue;
-            }
-            let delete =
-                api::DeleteSuspendedMessageRequest { request_id: String::new(), id: entry.id };
-            match conn.client.call(delete).await {
-                Ok(_) => deleted += 1,
-                // Another person has already decided about it.
-                Err(error) if error.reason == ErrorReason::NotFound => {}
-                Err(error) => return Err(error.into()),
+            if is_match(&entry, args.delete_from.as_deref(), &args.delete_cause) {
+                ids.push(entry.id);
             }
         }
         if page.next_page_token.is_empty() {
             break;
         }
         request.page_token = page.next_page_token;
+    }
+
+    let messages = pluralize(ids.len() as u64, "suspended message", "suspended messages");
+    let question = format!("Permanently delete {messages}?");
+    Terminal::detect().confirm(&question, args.yes || ids.is_empty())?;
+
+    let mut deleted = 0_u64;
+    for id in ids {
+        let delete = api::DeleteSuspendedMessageRequest { request_id: String::new(), id };
+        match conn.client.call(delete).await {
+            Ok(_) => deleted += 1,
+            // Another person has already decided about it.
+            Err(error) if error.reason == ErrorReason::NotFound => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     match conn.output {
         OutputFormat::Json => outln!("{:#}", serde_json::json!({ "deleted": deleted })),

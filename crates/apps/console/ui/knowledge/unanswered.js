@@ -106,7 +106,7 @@ export function Unanswered() {
   const [opened, setOpened] = useState(/** @type {Group | undefined} */ (undefined));
   /** @param {Group} group */
   const dismiss = (group) =>
-    confirmAction(t("dismiss"), t("dismissText"), t("dismiss"), () =>
+    confirmAction(t("dismiss"), t("dismissText", { count: queriesOf(group).length }), t("dismiss"), () =>
       dismissSearches(queriesOf(group)).then(query.reload),
     );
   /** @param {Group} group */

@@ -66,7 +66,7 @@ function Actions({ week, site, reload }) {
   const count = week.rows.flatMap((row) => row.days).filter((day) => day.changed).length;
   /** @param {"copyLast" | "discard"} name @param {string} fromWeek */
   const copy = (name, fromWeek) =>
-    confirmAction(t(name), t("replacesDraft"), t(name), () =>
+    confirmAction(t(name), t("replacesDraft", { count }), t(name), () =>
       connection
         .call("ScheduleService/CopySchedule", { requestId: newId(), week: week.week, fromWeek, site })
         .finally(reload),
@@ -74,7 +74,7 @@ function Actions({ week, site, reload }) {
   const generate = () =>
     showForm({
       title: t("generate"),
-      description: t("generateText"),
+      description: count > 0 ? `${t("generateText")} ${t("replacesDraft", { count })}` : t("generateText"),
       submitLabel: t("generate"),
       initial: { timeLimitSeconds: 60 },
       fields: [

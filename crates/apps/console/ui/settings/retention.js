@@ -9,6 +9,7 @@ import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
+import { DAY_MS } from "../lib/dates.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
@@ -95,7 +96,13 @@ function RetentionForm({ initial }) {
     );
     if (shortened.length === 0) return save();
     const list = shortened.map(({ key, title }) => t("olderThan", { title, count: daysOf(draft.values, key) }));
-    confirmAction(t("shortenTitle"), t("shortenText", { list: list.join(", ") }), t("shortenSubmit"), save);
+    const texts = [t("shortenText", { list: list.join(", ") })];
+    if (shortened.some(({ key }) => key === "ticketDays")) {
+      const beforeWallMs = String(Math.max(1, Date.now() - daysOf(draft.values, "ticketDays") * DAY_MS));
+      const { count } = await connection.call("TicketService/SearchTickets", { beforeWallMs, pageSize: 1 });
+      texts.push(t("shortenTickets", { count: Number(count) }));
+    }
+    confirmAction(t("shortenTitle"), texts.join(" "), t("shortenSubmit"), save);
   }
   return html`<${PageForm} groups=${groups} draft=${draft} submitLabel=${common("save")} onSubmit=${submit} />`;
 }

@@ -63,11 +63,13 @@ const countText = (deliveries) => number(deliveries?.count) + (deliveries?.more 
 
 export function WebhookList() {
   const query = useQuery((signal) => connection.call("WebhookService/ListWebhooks", {}, { signal }), [], REFRESH_MS);
-  /** @param {webhooks.Webhook} webhook */
-  const remove = ({ webhookId, origin }) =>
-    confirmAction(t("removeQuestion", { name: origin }), t("removeWebhookText"), common("remove"), () =>
+  /** @param {webhooks.Webhook & Omit<webhooks.WebhookStatus, "webhook">} row */
+  const remove = ({ webhookId, origin, pending, failed }) => {
+    const text = t("removeWebhookText", { pending: countText(pending), failed: countText(failed) });
+    confirmAction(t("removeQuestion", { name: origin }), text, common("remove"), () =>
       connection.call("WebhookService/RemoveWebhook", { requestId: newId(), webhookId }).then(query.reload),
     );
+  };
   const add = html`<${AddButton} label=${t("addWebhook")} onClick=${() => addWebhook(query.reload)} />`;
   return html`<${PageSection} title=${t("webhooks")} text=${t("webhooksText")} actions=${add}>
     ${whenLoaded(
@@ -120,11 +122,30 @@ export function FailedDeliveries({ record: webhookId = "" }) {
     toast(t(more ? "replayedSome" : "replayed", { count: replayed }));
     query.reload();
   }
-  const replayAll =
+  /** Discards one event, or all of them. */
+  async function discard(eventId = "") {
+    const request = { webhookId, eventId, all: !eventId };
+    let more = true;
+    while (more) {
+      ({ more } = await connection.call("WebhookService/DiscardDeliveries", { requestId: newId(), ...request }));
+    }
+  }
+  /** @param {string} count @param {string} [eventId] */
+  const confirmDiscard = (count, eventId) =>
+    confirmAction(t("discardQuestion"), t("discardText", { failed: count }), t("discardDelivery"), () =>
+      discard(eventId).finally(query.reload),
+    );
+  async function confirmDiscardAll() {
+    // The list may show only the first page.
+    const { webhooks } = await connection.call("WebhookService/ListWebhooks", {});
+    confirmDiscard(countText(webhooks.find(({ webhook }) => webhook?.webhookId === webhookId)?.failed));
+  }
+  const actions =
     !!query.data?.deliveries.length &&
-    html`<button type="button" class="btn" onClick=${() => replay().catch(toastError)}>${icon("refresh-cw")}${t("replayAll")}</button>`;
+    html`<button type="button" class="btn" onClick=${() => confirmDiscardAll().catch(toastError)}>${icon("trash-2")}${t("discardAll")}</button>
+      <button type="button" class="btn" onClick=${() => replay().catch(toastError)}>${icon("refresh-cw")}${t("replayAll")}</button>`;
   return html`<${Page} title=${t("failedDeliveries")} text=${t("failedText", { id: webhookId })}
-    parent=${{ href: PATH, title: t("webhooks") }} actions=${replayAll}>
+    parent=${{ href: PATH, title: t("webhooks") }} actions=${actions}>
     ${whenLoaded(
       query,
       ({ deliveries, missingCells }) =>
@@ -141,6 +162,7 @@ export function FailedDeliveries({ record: webhookId = "" }) {
           ],
           actions: (row) => [
             { label: t("replay"), icon: "refresh-cw", onSelect: () => replay(row.eventId).catch(toastError) },
+            { label: t("discardDelivery"), icon: "trash-2", onSelect: () => confirmDiscard(number(1), row.eventId) },
           ],
           empty: { icon: "circle-check", title: t("noFailures") },
           footer,

@@ -1,0 +1,168 @@
+//! Asks before a call deletes items that its request does not name one by one, and says how many.
+//!
+//! `antiphon api`, `antiphon settings set` and the commands for single methods all ask here, so a
+//! method needs one entry in [`question`]. With `--yes`, nothing is counted.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context as _;
+use cli_core::api::Confirming;
+use cli_core::connection::CliConnection;
+use cli_core::error::CliError;
+use cli_core::table::{format_number, pluralize};
+use cli_core::terminal::Terminal;
+use client::Client;
+use customers::v1::EraseCustomerRequest;
+use proto_api::rpc::{Rpc, encode};
+use proto_api::v1::AbandonCellRequest;
+use retention::v1::SetRetentionSettingsRequest;
+use tickets::v1::{ListMacrosRequest, ListRulesRequest, SetMacrosRequest, SetRulesRequest};
+use webhooks::v1::{
+    DeliveryCount, DiscardDeliveriesRequest, ListWebhooksRequest, RemoveWebhookRequest,
+    WebhookStatus,
+};
+use workforce::v1::{CopyScheduleRequest, GenerateScheduleRequest, GetScheduleRequest};
+
+/// What to ask, or `None` if the call deletes nothing in bulk.
+pub(crate) type Question = Result<Option<String>, CliError>;
+
+/// Asks for confirmation if `request` would delete many items, unless `assume_yes` is set.
+pub(crate) async fn confirm<R: Rpc>(
+    conn: &CliConnection,
+    request: &R,
+    assume_yes: bool,
+) -> Result<(), CliError> {
+    if assume_yes {
+        return Ok(());
+    }
+    confirm_encoded(conn, R::PATH, encode(request).into()).await
+}
+
+/// Asks for confirmation if an encoded request of the method at `path` would delete many items.
+pub fn confirm_encoded<'a>(
+    conn: &'a CliConnection,
+    path: &'static str,
+    request: Vec<u8>,
+) -> Confirming<'a> {
+    Box::pin(async move {
+        let question = match question(&conn.client, path, &request).await {
+            // An API key can have a write scope without its read scope.
+            Err(error) if error.reason.as_deref() == Some("PERMISSION_DENIED") => {
+                Some("This can delete many items, which you may not count. Continue?".to_owned())
+            }
+            counted => counted?,
+        };
+        question.map_or(Ok(()), |question| Terminal::detect().confirm(&question, false))
+    })
+}
+
+async fn question(client: &Client, path: &str, request: &[u8]) -> Question {
+    match path {
+        AbandonCellRequest::PATH => {
+            let AbandonCellRequest { cell, .. } = decode(request)?;
+            Ok(Some(format!("Abandon {cell}, and lose all of its conversations?")))
+        }
+        CopyScheduleRequest::PATH => {
+            let CopyScheduleRequest { week, site, .. } = decode(request)?;
+            replaced_draft(client, week, site).await
+        }
+        DiscardDeliveriesRequest::PATH => discarded_deliveries(client, decode(request)?).await,
+        EraseCustomerRequest::PATH => {
+            Ok(Some("Permanently erase all data of this customer?".to_owned()))
+        }
+        GenerateScheduleRequest::PATH => {
+            let GenerateScheduleRequest { week, .. } = decode(request)?;
+            replaced_draft(client, week, String::new()).await
+        }
+        RemoveWebhookRequest::PATH => removed_webhook(client, decode(request)?).await,
+        SetMacrosRequest::PATH => {
+            let SetMacrosRequest { macros: kept, .. } = decode(request)?;
+            let stored = client.call(ListMacrosRequest::default()).await?.macros;
+            Ok(omitted("macros", &stored, &kept, |it| [&it.macro_id, &it.name]))
+        }
+        SetRetentionSettingsRequest::PATH => {
+            let SetRetentionSettingsRequest { settings, .. } = decode(request)?;
+            crate::retention::shortened(client, settings.unwrap_or_default()).await
+        }
+        SetRulesRequest::PATH => {
+            let SetRulesRequest { rules: kept, .. } = decode(request)?;
+            let stored = client.call(ListRulesRequest::default()).await?.rules;
+            Ok(omitted("rules", &stored, &kept, |it| [&it.rule_id, &it.name]))
+        }
+        _ => Ok(None),
+    }
+}
+
+fn decode<R: prost::Message + Default>(request: &[u8]) -> Result<R, CliError> {
+    Ok(R::decode(request).context("the request is malformed")?)
+}
+
+/// Asks about a list that replaces the stored one and lacks several of its items. An item is kept if
+/// its ID or its name is.
+fn omitted<T>(
+    what: &str,
+    stored: &[T],
+    kept: &[T],
+    keys: fn(&T) -> [&String; 2],
+) -> Option<String> {
+    let kept = BTreeSet::from_iter(kept.iter().flat_map(keys));
+    let is_omitted = |item: &&T| !keys(item).iter().any(|key| kept.contains(key));
+    let count = stored.iter().filter(is_omitted).count();
+    (count > 1).then(|| format!("Delete {count} of the {} {what}?", stored.len()))
+}
+
+async fn replaced_draft(client: &Client, week: String, site: String) -> Question {
+    let schedule = client.call(GetScheduleRequest { week, site, ..Default::default() }).await?;
+    let days = schedule.rows.iter().flat_map(|row| &row.days);
+    let count = days.filter(|day| day.changed).count();
+    let changes = pluralize(count as u64, "unpublished change", "unpublished changes");
+    Ok((count > 0).then(|| format!("Discard {changes} in the week of {}?", schedule.week)))
+}
+
+async fn removed_webhook(client: &Client, request: RemoveWebhookRequest) -> Question {
+    let id = request.webhook_id;
+    Ok(backlog(client, &id).await?.map(|[pending, failed]| {
+        format!("Remove {id}, and discard its {pending} pending and {failed} failed deliveries?")
+    }))
+}
+
+async fn discarded_deliveries(client: &Client, request: DiscardDeliveriesRequest) -> Question {
+    if !request.all {
+        return Ok(None);
+    }
+    let id = request.webhook_id;
+    let counts = backlog(client, &id).await?;
+    Ok(counts.map(|[_, failed]| format!("Discard the {failed} failed deliveries of {id}?")))
+}
+
+/// Returns the numbers of a webhook's pending and failed deliveries, or `None` if it does not exist.
+async fn backlog(client: &Client, id: &str) -> Result<Option<[String; 2]>, CliError> {
+    let listed = client.call(ListWebhooksRequest {}).await?;
+    let is_wanted =
+        |status: &&WebhookStatus| status.webhook.as_ref().is_some_and(|it| it.webhook_id == id);
+    let describe = |deliveries: Option<DeliveryCount>| {
+        let DeliveryCount { count, more } = deliveries.unwrap_or_default();
+        let is_partial = more || !listed.missing_cells.is_empty();
+        format_number(count.into()) + if is_partial { " or more" } else { "" }
+    };
+    let status = listed.webhooks.iter().find(is_wanted);
+    Ok(status.map(|status| [status.pending, status.failed].map(describe)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_that_lacks_several_stored_items_asks_with_their_count() {
+        let item = |id: &str, name: &str| (id.to_owned(), name.to_owned());
+        let stored = [item("1", "Refund"), item("2", "Thanks"), item("3", "Close")];
+        let ask = |kept: &[(String, String)]| omitted("macros", &stored, kept, |it| [&it.0, &it.1]);
+        assert_eq!(ask(&[]).unwrap(), "Delete 3 of the 3 macros?");
+        assert_eq!(
+            ask(&[item("1", "Refund"), item("", "New")]).unwrap(),
+            "Delete 2 of the 3 macros?"
+        );
+        assert_eq!(ask(&[item("1", "Renamed"), item("", "Thanks")]), None);
+    }
+}
