@@ -57,6 +57,10 @@ impl ProblemSource for FailureReport {
         };
         self.failing().into_iter().map(describe).collect()
     }
+
+    fn is_service(&self) -> bool {
+        true
+    }
 }
 
 /// The metric [`FAILING`], which is computed when it is scraped.

@@ -58,6 +58,9 @@ pub async fn register(context: &ServiceContext, registry: &mut Registry) -> io::
 }
 
 fn register_with(context: &ServiceContext, registry: &mut Registry, sender: Arc<dyn Sender>) {
+    // An earlier release gave a failed delivery seven days.
+    context.outlives_former_period::<stored::Delivery>(|_| {});
+
     let metrics = Metrics::new(&registry.metrics);
     let report = Arc::new(FailureReport::new(context.store.clone()));
     context.problems.add_source(&report);

@@ -319,6 +319,22 @@ async fn discarding_deletes_only_failed_deliveries_and_ends_the_problem() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failed_delivery_of_an_earlier_release_outlives_its_expiry() {
+    let fixture = Fixture::start();
+    let endpoint_id = fixture.add(URL).await;
+    let now_ms = fixture.context.now_ms();
+    let delivery = Delivery { endpoint_id, event_id: "evt".into(), ..Delivery::default() };
+    let mut writes = Transaction::default();
+    writes.put(&delivery.failed("HTTP status 500".into(), now_ms));
+    writes.txn.puts[0].expires_at_ms = now_ms + HOUR_MS;
+    fixture.context.store.commit(1, writes).await.unwrap();
+
+    fixture.advance(2 * HOUR_MS).await;
+    assert_eq!(fixture.backlog().await, (0, 1));
+    assert_eq!(fixture.records(1).expired(Delivery::KIND, u64::MAX - 1).count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_after_pauses_every_delivery_to_the_endpoint() {
     let fixture = Fixture::start();
     fixture.add(URL).await;
