@@ -13,6 +13,7 @@ use cli_core::table::{format_number, pluralize};
 use cli_core::terminal::Terminal;
 use client::Client;
 use customers::v1::EraseCustomerRequest;
+use forecasting::v1::{GetForecastSettingsRequest, ImportForecastHistoryRequest};
 use proto_api::rpc::{Rpc, encode};
 use proto_api::v1::AbandonCellRequest;
 use retention::v1::SetRetentionSettingsRequest;
@@ -74,6 +75,7 @@ async fn question(client: &Client, path: &str, request: &[u8]) -> Question {
             let GenerateScheduleRequest { week, .. } = decode(request)?;
             replaced_draft(client, week, String::new()).await
         }
+        ImportForecastHistoryRequest::PATH => replaced_history(client, decode(request)?).await,
         RemoveWebhookRequest::PATH => removed_webhook(client, decode(request)?).await,
         SetMacrosRequest::PATH => {
             let SetMacrosRequest { macros: kept, .. } = decode(request)?;
@@ -117,6 +119,17 @@ async fn replaced_draft(client: &Client, week: String, site: String) -> Question
     let count = days.filter(|day| day.changed).count();
     let changes = pluralize(count as u64, "unpublished change", "unpublished changes");
     Ok((count > 0).then(|| format!("Discard {changes} in the week of {}?", schedule.week)))
+}
+
+async fn replaced_history(client: &Client, request: ImportForecastHistoryRequest) -> Question {
+    if !request.replace {
+        return Ok(None);
+    }
+    let queue = request.queue;
+    let stored = client.call(GetForecastSettingsRequest { queue: queue.clone() }).await?;
+    let days = if request.deferred { stored.imported_deferred_days } else { stored.imported_days };
+    let days = pluralize(days.into(), "day", "days");
+    Ok(Some(format!("Permanently delete {days} of imported history of {queue}?")))
 }
 
 async fn removed_webhook(client: &Client, request: RemoveWebhookRequest) -> Question {

@@ -6,7 +6,6 @@ use clap::Args;
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::terminal::Terminal;
 use forecasting::v1 as api;
 
 use crate::command::{Command, command, group, standalone, with_args};
@@ -172,19 +171,6 @@ struct ImportArgs {
     yes: bool,
 }
 
-async fn confirm_replacement(
-    conn: &CliConnection,
-    import: &api::ImportForecastHistoryRequest,
-    assume_yes: bool,
-) -> Result<(), CliError> {
-    let queue = &import.queue;
-    let stored = conn.client.call(api::GetForecastSettingsRequest { queue: queue.clone() }).await?;
-    let days = if import.deferred { stored.imported_deferred_days } else { stored.imported_days };
-    let unit = if days == 1 { "day" } else { "days" };
-    let question = format!("Permanently delete {days} {unit} of imported history of {queue}?");
-    Terminal::detect().confirm(&question, assume_yes)
-}
-
 async fn import(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliError> {
     let request = api::ImportForecastHistoryRequest {
         request_id: String::new(),
@@ -194,9 +180,7 @@ async fn import(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliError
         deferred: args.deferred,
         delete_only: args.file.is_none(),
     };
-    if request.replace {
-        confirm_replacement(conn, &request, args.yes).await?;
-    }
+    crate::deletion::confirm(conn, &request, args.yes).await?;
 
     conn.show(request, |done| {
         outln!(
