@@ -48,6 +48,7 @@ pub fn thread_of(record: &TicketRecord, prefix: &str) -> Thread {
         subject: ticket.subject,
         queue: ticket.queue,
         type_key: ticket.r#type,
+        department: String::new(),
         tags: ticket.tags,
         fields: ticket.fields.into_iter().collect(),
         internal: ticket.internal,
