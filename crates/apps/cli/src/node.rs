@@ -4,6 +4,7 @@
 //! each replacement and reports success only after the node has left the cluster. Interrupting the
 //! command does not cancel the removal.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cli_core::OutputFormat;
@@ -100,14 +101,17 @@ async fn remove_node(
 ) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.operation.conn)?;
     let node = &args.node;
-    let question =
-        format!("Permanently remove node {node} from the cluster? Its ID can never be reused.");
+    let loss = if args.accept_data_loss { ", and give up the files that only it has" } else { "" };
+    let question = format!(
+        "Permanently remove node {node} from the cluster{loss}? Its ID can never be reused."
+    );
     terminal.confirm(&question, args.operation.yes)?;
     let request = api::RemoveNodeRequest {
         request_id: args.operation.idempotency.request_id,
         node: node.clone(),
         successor: replacement,
         requested_by: String::new(),
+        accept_data_loss: args.accept_data_loss,
     };
     let started = Instant::now();
     let leaving = conn.start_operation(request, args.operation.wait).await?;
@@ -124,7 +128,7 @@ async fn remove_node(
     Ok(Exit::Ok)
 }
 
-/// Waits until none of `nodes` is a cluster member.
+/// Waits until none of `nodes` is a cluster member, and prints what would keep one for ever.
 ///
 /// # Errors
 /// Returns a timeout error if any of them is still a member `within` after `started`.
@@ -134,11 +138,21 @@ pub async fn wait_until_removed(
     started: Instant,
     within: Duration,
 ) -> Result<(), CliError> {
+    let operator = conn.client.operator();
+    let mut printed = BTreeSet::new();
     loop {
-        let remaining = remaining_members(conn, nodes).await;
+        let status = operator.get_status(api::GetStatusRequest {}).await.unwrap_or_default();
+        let remaining = remaining_members(&status, nodes);
         if remaining.is_empty() {
             return Ok(());
         }
+
+        for problem in only_copy_problems(&status, &remaining) {
+            if printed.insert(problem.clone()) {
+                eprintln!("waiting: {problem}");
+            }
+        }
+
         if started.elapsed() >= within {
             let what = format!("removal of {} is still in progress", remaining.join(", "));
             return Err(CliError::still_in_progress(&what, within)
@@ -149,12 +163,17 @@ pub async fn wait_until_removed(
     }
 }
 
-/// Returns those of `nodes` that are still cluster members. Returns all of them if the status request
-/// fails, or reaches a node that has just joined and knows no members yet.
-async fn remaining_members(conn: &CliConnection, nodes: &[String]) -> Vec<String> {
-    let operator = conn.client.operator();
-    let status = operator.get_status(api::GetStatusRequest {}).await;
-    let members = status.map(|status| status.nodes).unwrap_or_default();
+/// Returns the problems that ask an operator to accept the loss of the files on one of `nodes`.
+fn only_copy_problems<'a>(status: &'a api::GetStatusResponse, nodes: &[String]) -> Vec<&'a String> {
+    let advises = |problem: &str, node| problem.contains(&format!(" {node} --accept-data-loss"));
+    let problems = status.problems.iter();
+    problems.filter(|problem| nodes.iter().any(|node| advises(problem, node))).collect()
+}
+
+/// Returns those of `nodes` that are still cluster members. Returns all of them if the status is
+/// empty, as after a failed request or from a node that has just joined.
+fn remaining_members(status: &api::GetStatusResponse, nodes: &[String]) -> Vec<String> {
+    let members = &status.nodes;
     let is_member =
         |node: &&String| members.is_empty() || members.iter().any(|known| known.node == **node);
     nodes.iter().filter(is_member).cloned().collect()

@@ -392,6 +392,7 @@ async fn request_removal(
         node: node.to_owned(),
         successor: successor.to_owned(),
         requested_by: SYSTEM_AUTHOR.to_owned(),
+        accept_data_loss: false,
     };
     let call = ForwardCall {
         group: CONTROL_GROUP,

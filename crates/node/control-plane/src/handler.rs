@@ -45,6 +45,8 @@ pub struct ControlHandler {
     pub forwarder: forward::Forwarder,
     /// Finds the services' settings that keep a site from being retired.
     pub site_uses: crate::SiteUses,
+    /// Tells the reconciler whose files an operator has given up.
+    pub accepted_losses: crate::AcceptedLosses,
 }
 
 /// Checks that `text` is a valid routing configuration, or returns one line per problem.

@@ -37,6 +37,6 @@ pub mod testing;
 
 pub use bootstrap_spec::BootstrapSpec;
 pub use convert::node_view;
-pub use handover::Handover;
+pub use handover::{AcceptedLosses, Handover};
 pub use propose::Proposer;
 pub use retire::{SiteUses, retirement_obstacles};

@@ -40,6 +40,10 @@ impl ControlHandler {
             successor,
         });
         self.submit(command).await?;
+        if request.accept_data_loss {
+            self.accepted_losses.add(node);
+        }
+
         let after = self.proposer.state().latest();
         Ok(RemoveNodeResponse { replacements: voter_replacements(&before, &after) })
     }

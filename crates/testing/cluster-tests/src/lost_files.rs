@@ -1,20 +1,24 @@
-//! Tests of a recovery from a node that lacks some of the files.
+//! Tests of a recovery from a node that lacks some of the files, and of removing their only holder.
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use attachments::v1::{AcceptFileLossRequest, ListLostFilesRequest};
 use offline::MissingFiles;
 use platform::Env;
 use platform::memory::{self, MemoryDisk};
-use proto_api::v1::ErrorReason;
-use server::Node;
+use proto_api::v1::{ErrorReason, GetStatusResponse, RemoveNodeRequest};
 use server::dev::DevOptions;
+use server::{InitOptions, Node};
 use service_kit::Address;
+use tokio::time::sleep;
 
 use crate::backups::{back_up, back_up_again, newest_backup, node_config};
 use crate::channel_failover::until;
-use crate::conversations::{client_of, formed_with};
+use crate::conversations::{WAIT, client_of, formed_with};
+use crate::dev_cluster::{status, status_within};
+use crate::membership::voters;
 use crate::recover::{options, start_and_wait_ready};
 
 fn owner() -> Address {
@@ -87,4 +91,62 @@ async fn missing_files_are_counted_supplied_by_a_backup_and_accepted_as_lost() {
     MissingFiles::of_cluster(listed).restore(&later_backup, data_dir).await.unwrap();
     assert_eq!(failures(&node, &ids).await, []);
     node.kill().await;
+}
+
+/// Joins a node at the site with index `at`, whose disk accepts no attachment.
+async fn join_without_room_for_files(env: &Env, member: &Node, at: usize, name: &str) -> Node {
+    let disk = MemoryDisk::default();
+    disk.faults(|faults| faults.read_only_dir = Some("attachments"));
+    let env = Env { disk: Arc::new(disk), random: env.random.fork(), ..env.clone() };
+
+    let mut config = node_config(at, name);
+    config.node.name = name.to_owned();
+    config.listen.api.set_port(0);
+    config.listen.peer.set_port(0);
+    config.listen.admin = "127.0.0.1:0".to_owned();
+    config.cluster.join = vec![member.addresses().peer.to_string()];
+    config.cluster.join_token = member.join_token(&config.site.name);
+    start_and_wait_ready(&env, config).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_the_only_copy_of_a_file_is_removed_only_once_the_loss_is_accepted() {
+    let env = memory::env(642);
+    let single = InitOptions {
+        single_node: true,
+        one_cell: true,
+        routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
+        ..crate::startup::lan_options()
+    };
+    server::init(&node_config(0, "sha"), &env, single).await.unwrap();
+    let holder = start_and_wait_ready(&env, node_config(0, "sha")).await.unwrap();
+    store_files(&holder, 0..1).await;
+
+    let mut others = Vec::new();
+    for (at, name) in [(1, "fra-n1"), (2, "iad-n1"), (0, "sha-n2")] {
+        others.push(join_without_room_for_files(&env, &holder, at, name).await);
+    }
+    let fra = &others[0];
+    let has_three_voters = |status: &GetStatusResponse| {
+        ["control", "c1"].iter().all(|id| voters(status, id).len() == 3)
+    };
+    status_within(&env, fra, WAIT, has_three_voters).await;
+    holder.kill().await;
+
+    let admin = client_of(&env, &[fra.addresses().api.to_string()]);
+    let remove = RemoveNodeRequest { node: "sha-n1".to_owned(), ..Default::default() };
+    admin.call(remove.clone()).await.unwrap();
+    let waits_only_for_the_file = |status: &GetStatusResponse| {
+        ["control", "c1"].iter().all(|id| !voters(status, id).contains("sha-n1"))
+            && status.problems.concat().contains("node remove sha-n1 --accept-data-loss")
+    };
+    status_within(&env, fra, WAIT, waits_only_for_the_file).await;
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(status(&env, fra).await.nodes.len(), 4);
+
+    admin.call(RemoveNodeRequest { accept_data_loss: true, ..remove }).await.unwrap();
+    status_within(&env, fra, WAIT, |status| status.nodes.len() == 3).await;
+    for node in others {
+        node.kill().await;
+    }
 }

@@ -66,6 +66,7 @@ const TARGET_FIELDS: &[&str] = &[
 const URL_FIELD: &str = "url";
 /// The other fields that are recorded.
 const DETAIL_FIELDS: &[&str] = &[
+    "accept_data_loss",
     "action",
     "always_allow",
     "clean_up",

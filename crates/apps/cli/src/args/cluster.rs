@@ -425,6 +425,12 @@ pub struct ResumeArgs {
 pub struct NodeRemoveArgs {
     /// Name of the node to remove.
     pub node: String,
+    /// Give up the files that only this node has, if it is unreachable.
+    ///
+    /// Otherwise the removal waits until the node returns. This also ends such a wait after
+    /// `site replace` or `site retire`.
+    #[arg(long)]
+    pub accept_data_loss: bool,
     #[command(flatten)]
     pub operation: LongOperationArgs,
 }

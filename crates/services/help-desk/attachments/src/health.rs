@@ -126,14 +126,25 @@ impl Attachments {
         if !self.context.store.replica(CONTROL_GROUP).is_some_and(|own| own.is_leader()) {
             return Vec::new();
         }
+
+        // Until the files are counted, any unreachable node may have an only copy.
+        let Some(stranded) = self.stranded_files() else {
+            let nodes = self.context.cluster.nodes().into_iter();
+            let awaited = nodes.filter(|node| node.is_leaving && !node.is_reachable);
+            let describe = |ClusterNode { name, .. }| {
+                format!("the removal of {name} waits until the files of every cell are checked")
+            };
+            return awaited.map(describe).collect();
+        };
+
         let describe = |(node, count): (String, u64)| {
             format!(
-                "{} no reachable copy without {node}: start that node, because removing it or \
-                 retiring its site waits only ten minutes for it",
+                "{} no reachable copy without {node}: start that node or, if it is lost, run \
+                 `antiphon node remove {node} --accept-data-loss`",
                 files_have(count)
             )
         };
-        self.stranded_files().into_iter().flatten().map(describe).collect()
+        stranded.into_iter().map(describe).collect()
     }
 
     /// Returns false if this node knows of no file at all.

@@ -81,6 +81,7 @@ pub async fn remove_nodes(ctx: ClientCtx, lost: Vec<(String, String)>) {
             node: node.clone(),
             successor: successor.clone(),
             requested_by: ctx.name.clone(),
+            accept_data_loss: false,
         };
         let removing = ctx.start_call("remove node", "", json!({ "node": node }));
         let removed = ctx.client.operator().remove_node(request).await;
