@@ -147,7 +147,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from its peers by {{ $value }} s"
           runbook: "runbook.md#clock-skew"
 
-      # A single node ends the hold after a day, so a wrong clock must be corrected before then.
+      # A single node follows a jump forward after a day, so correct a wrong clock before then.
       - alert: DeletionHeld
         expr: antiphon_deletion_held == 1
         for: 5m

@@ -123,7 +123,7 @@ impl ClusterClock {
     }
 
     fn suspect_jump(&self) -> Option<SuspectJump> {
-        self.timeline.lock().suspect_jump(self.read())
+        self.timeline.lock().suspect_jump()
     }
 
     fn read(&self) -> Reading {
@@ -158,13 +158,7 @@ impl WallClock for ClusterClock {
 /// # Errors
 /// Fails if the file cannot be written.
 pub async fn save_stop_time(env: &Env, dir: &Path, wall_ms: u64) -> std::io::Result<()> {
-    let saved = Saved {
-        now_ms: signed(wall_ms),
-        is_alone: true,
-        is_waiting: false,
-        jump_ms: 0,
-        hold_ms: 0,
-    };
+    let saved = Saved { now_ms: signed(wall_ms), is_alone: true, is_waiting: false, jump_ms: 0 };
     files::write(env, dir, FILE, render(saved).into()).await
 }
 
@@ -177,13 +171,15 @@ fn signed(ms: u64) -> i64 {
 }
 
 fn render(saved: Saved) -> String {
-    let Saved { now_ms, is_alone, is_waiting, jump_ms, hold_ms } = saved;
+    let Saved { now_ms, is_alone, is_waiting, jump_ms } = saved;
+    // After a rollback, release 0.3.0 reads the last word as the rest of its hold.
+    let hold_ms = if jump_ms == 0 { 0 } else { time_units::DAY_MS };
     format!("{now_ms} {is_alone} {is_waiting} {jump_ms} {hold_ms}\n")
 }
 
 fn parse(text: &str) -> Option<Saved> {
     let words = Vec::from_iter(text.split_whitespace());
-    let [now_ms, is_alone, is_waiting, jump_ms, hold_ms] = words[..] else {
+    let [now_ms, is_alone, is_waiting, jump_ms, _] = words[..] else {
         return None;
     };
     let number = |word: &str| {
@@ -195,18 +191,16 @@ fn parse(text: &str) -> Option<Saved> {
         is_alone: is_alone.parse().ok()?,
         is_waiting: is_waiting.parse().ok()?,
         jump_ms: number(jump_ms)?,
-        hold_ms: number(hold_ms)?,
     })
 }
 
 fn describe(suspect: SuspectJump) -> String {
     let direction = if suspect.jump_ms > 0 { "forward" } else { "back" };
     let jump = approximately(suspect.jump_ms.abs());
-    let remaining = approximately(suspect.remaining_ms);
     let time = if suspect.is_followed { "" } else { " and the node keeps its former time" };
     format!(
-        "the clock has moved {direction} by {jump}, so deletion of expired data is on hold for \
-         {remaining}{time}; correct the clock or, if it is right, run `antiphon node confirm-clock`"
+        "the clock has moved {direction} by {jump}, so deletion of expired data is on \
+         hold{time}; correct the clock or, if it is right, run `antiphon node confirm-clock`"
     )
 }
 

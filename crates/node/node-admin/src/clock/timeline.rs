@@ -3,6 +3,8 @@
 //! The time advances with the node's running time, and is corrected toward the clocks of a majority
 //! of the members. A single node is its own majority, so it distrusts large corrections instead.
 //! The rules are pure, and all times are in milliseconds.
+//!
+//! Invariant: no timer ends a hold on deletion. An operator confirms or corrects the clock.
 
 use time_units::{DAY_MS, HOUR_MS};
 
@@ -21,12 +23,13 @@ const JUMP_MS_MAX: i64 = HOUR_MS.cast_signed();
 /// A single node holds deletion after it seems to have been stopped for longer than this.
 const DOWNTIME_MS_MAX: i64 = DAY_MS.cast_signed();
 /// The largest jump that a running single node follows, as it must after a suspension. After a larger
-/// one, it keeps its former time for as long as it holds deletion.
+/// one, it keeps its former time at first.
 const FOLLOWED_JUMP_MS_MAX: i64 = DAY_MS.cast_signed();
 /// The same for the time that a single node seems to have been stopped.
 const FOLLOWED_DOWNTIME_MS_MAX: i64 = 31 * DAY_MS.cast_signed();
-/// The running time for which a single node holds deletion.
-const HOLD_MS: i64 = DAY_MS.cast_signed();
+/// The running time after which a single node follows a larger jump forward, so that a node that was
+/// off for months serves with the right date even if no one confirms it.
+const LARGE_JUMP_PROBATION_MS: i64 = DAY_MS.cast_signed();
 
 // Each of two nodes can misread the agreed time, and prefer a clock of its own that is as far off again.
 const _: () = assert!(4 * READING_ERROR_MS.unsigned_abs() < platform::CLOCK_SKEW_MS_MAX);
@@ -50,8 +53,6 @@ pub(super) struct Saved {
     pub(super) is_waiting: bool,
     /// The jump after which deletion is held, or 0.
     pub(super) jump_ms: i64,
-    /// The running time for which deletion is still held.
-    pub(super) hold_ms: i64,
 }
 
 /// A large jump of a single node's clock, because of which deletion is on hold.
@@ -61,8 +62,6 @@ pub(super) struct SuspectJump {
     pub(super) jump_ms: i64,
     /// Whether the node's time has followed the jump.
     pub(super) is_followed: bool,
-    /// The running time until the hold ends by itself.
-    pub(super) remaining_ms: i64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +72,7 @@ enum Basis {
     Checked { origin_ms: i64 },
 }
 
-/// A change of the time by `by_ms`, and the running time at which it was seen or made.
+/// A change of the time by `by_ms`, and the running time at which it was first seen.
 #[derive(Debug, Clone, Copy)]
 struct Step {
     by_ms: i64,
@@ -91,8 +90,8 @@ pub(super) struct Timeline {
     stopped_in_doubt: bool,
     /// The step that the clocks call for, until it has lasted long enough.
     pending: Option<Step>,
-    /// The step after which deletion is held.
-    hold: Option<Step>,
+    /// The sum of the jumps that the time has followed unconfirmed. Deletion is held meanwhile.
+    held_jump_ms: Option<i64>,
     /// The machine's clock minus the running time, at the last comparison.
     machine_origin_ms: i64,
 }
@@ -100,17 +99,13 @@ pub(super) struct Timeline {
 impl Timeline {
     /// Starts a timeline from what the node's previous run saved, if anything.
     pub(super) fn start(saved: Option<Saved>, reading: Reading) -> Self {
-        let held = saved.filter(|saved| saved.hold_ms > 0);
         let mut timeline = Self {
             basis: Basis::Unchecked { since_ms: reading.running_ms },
             is_alone: false,
             last_known_ms: saved.map(|saved| saved.now_ms),
             stopped_in_doubt: saved.is_some_and(|saved| saved.is_waiting),
             pending: None,
-            hold: held.map(|saved| Step {
-                by_ms: saved.jump_ms,
-                at_ms: reading.running_ms - HOLD_MS + saved.hold_ms.min(HOLD_MS),
-            }),
+            held_jump_ms: saved.map(|saved| saved.jump_ms).filter(|jump_ms| *jump_ms != 0),
             machine_origin_ms: 0,
         };
         if saved.is_some_and(|saved| saved.is_alone) {
@@ -134,7 +129,7 @@ impl Timeline {
     }
 
     pub(super) fn may_delete(&self) -> bool {
-        self.is_checked() && self.pending.is_none() && self.hold.is_none()
+        self.is_checked() && self.pending.is_none() && self.held_jump_ms.is_none()
     }
 
     /// Returns true if the time is in question, or if the machine's clock has jumped.
@@ -148,7 +143,6 @@ impl Timeline {
     pub(super) fn compare(&mut self, reading: Reading, peers_ms: &[i64], members: usize) {
         self.is_alone = members <= 1;
         self.machine_origin_ms = reading.machine_ms - reading.running_ms;
-        self.hold.take_if(|hold| reading.running_ms - hold.at_ms >= HOLD_MS);
         if self.is_alone {
             return self.compare_alone(reading);
         }
@@ -173,7 +167,7 @@ impl Timeline {
         } else {
             agreed_ms
         };
-        self.hold = None;
+        self.held_jump_ms = None;
         match self.basis {
             Basis::Checked { .. } => self.approach(reading, target_ms),
             Basis::Unchecked { .. } => self.set(reading, target_ms),
@@ -188,7 +182,7 @@ impl Timeline {
             if (0..=FOLLOWED_DOWNTIME_MS_MAX).contains(&downtime_ms) && !self.stopped_in_doubt {
                 self.set(reading, reading.machine_ms);
                 if downtime_ms > DOWNTIME_MS_MAX {
-                    self.hold_deletion(reading, downtime_ms);
+                    self.hold_deletion(downtime_ms);
                 }
             }
         }
@@ -216,15 +210,25 @@ impl Timeline {
             self.pending = None;
         } else if by_ms.abs() <= DRIFT_MS_MAX {
             self.set(reading, target_ms);
-        } else if self.is_alone && by_ms.abs() > FOLLOWED_JUMP_MS_MAX {
-            if self.propose(reading, by_ms) >= HOLD_MS {
-                self.set(reading, target_ms);
-            }
-        } else if self.propose(reading, by_ms) >= PROBATION_MS {
+        } else if self.propose(reading, by_ms) >= self.probation_ms(by_ms) {
             self.set(reading, target_ms);
             if self.is_alone && by_ms.abs() > JUMP_MS_MAX {
-                self.hold_deletion(reading, by_ms);
+                self.hold_deletion(by_ms);
             }
+        }
+    }
+
+    /// Returns how long the clocks must call for a step before the time makes it.
+    fn probation_ms(&self, by_ms: i64) -> i64 {
+        let is_correction =
+            self.held_jump_ms.is_some_and(|held_ms| (held_ms + by_ms).abs() <= JUMP_MS_MAX);
+        if !self.is_alone || by_ms.abs() <= FOLLOWED_JUMP_MS_MAX || is_correction {
+            PROBATION_MS
+        } else if by_ms > 0 {
+            LARGE_JUMP_PROBATION_MS
+        } else {
+            // New data would get old dates, and would expire as soon as the clock is corrected.
+            i64::MAX
         }
     }
 
@@ -245,10 +249,9 @@ impl Timeline {
     }
 
     /// Starts a hold, or ends the present one if this jump reverses its cause.
-    fn hold_deletion(&mut self, reading: Reading, jump_ms: i64) {
-        let by_ms = jump_ms + self.hold.map_or(0, |hold| hold.by_ms);
-        self.hold =
-            (by_ms.abs() > JUMP_MS_MAX).then_some(Step { by_ms, at_ms: reading.running_ms });
+    fn hold_deletion(&mut self, jump_ms: i64) {
+        let sum_ms = jump_ms + self.held_jump_ms.unwrap_or(0);
+        self.held_jump_ms = (sum_ms.abs() > JUMP_MS_MAX).then_some(sum_ms);
     }
 
     /// Accepts the machine's clock on an operator's word. Returns false, and changes nothing, if the
@@ -256,31 +259,25 @@ impl Timeline {
     pub(super) fn confirm(&mut self, reading: Reading) -> bool {
         if self.is_alone {
             self.set(reading, reading.machine_ms);
-            self.hold = None;
+            self.held_jump_ms = None;
         }
         self.is_alone
     }
 
-    pub(super) fn suspect_jump(&self, reading: Reading) -> Option<SuspectJump> {
+    pub(super) fn suspect_jump(&self) -> Option<SuspectJump> {
         let is_large = |step: &Step| self.is_alone && step.by_ms.abs() > JUMP_MS_MAX;
-        let pending = self.pending.filter(is_large);
-        let step = pending.or(self.hold)?;
-        Some(SuspectJump {
-            jump_ms: step.by_ms,
-            is_followed: pending.is_none(),
-            remaining_ms: (step.at_ms + HOLD_MS - reading.running_ms).max(0),
-        })
+        let pending_ms = self.pending.filter(is_large).map(|step| step.by_ms);
+        let jump_ms = pending_ms.or(self.held_jump_ms)?;
+        Some(SuspectJump { jump_ms, is_followed: pending_ms.is_none() })
     }
 
     /// Returns what the node should remember, or `None` while its time is unchecked.
     pub(super) fn to_saved(&self, reading: Reading) -> Option<Saved> {
-        let remaining_ms = |hold: Step| hold.at_ms + HOLD_MS - reading.running_ms;
         self.is_checked().then(|| Saved {
             now_ms: self.now_ms(reading),
             is_alone: self.is_alone,
-            is_waiting: self.suspect_jump(reading).is_some_and(|suspect| !suspect.is_followed),
-            jump_ms: self.hold.map_or(0, |hold| hold.by_ms),
-            hold_ms: self.hold.map_or(0, remaining_ms),
+            is_waiting: self.suspect_jump().is_some_and(|suspect| !suspect.is_followed),
+            jump_ms: self.held_jump_ms.unwrap_or(0),
         })
     }
 

@@ -62,7 +62,7 @@ impl Node {
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.timeline.suspect_jump(self.reading()).is_some()
+        self.timeline.suspect_jump().is_some()
     }
 }
 
