@@ -3,6 +3,7 @@
 use clap::Args;
 use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
+use cli_core::date::format_timestamp;
 use cli_core::error::CliError;
 use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
@@ -26,8 +27,8 @@ const SIGN_IN_HINT: &str = "if your session has ended, sign in again with antiph
 
 /// Replace the cluster key, and encrypt all secrets again.
 ///
-/// Sessions and links stay valid until the older keys are retired. After a theft, remove the stolen node
-/// first, and use --retire.
+/// Sessions and links stay valid. The older keys retire by themselves once the visitors' tokens have
+/// expired, after 180 days by default. After a theft, remove the stolen node first, and use --retire.
 #[derive(Args)]
 struct RotateArgs {
     /// Retire all older keys in the same step, which locks out anyone who has one of them.
@@ -71,9 +72,9 @@ async fn rotate(conn: &CliConnection, args: RotateArgs) -> Result<(), CliError> 
         eprintln!("all older keys are retired; {SIGN_IN_HINT}");
         warn_of_remaining_access(&rotated.pending_nodes);
     } else {
-        eprintln!("warning: no one is signed out, and an older key can still sign admin tokens");
+        eprintln!("no one is signed out; an older key can sign admin tokens until it retires");
+        eprintln!("  to see when it retires by itself, run: antiphon cluster key status");
         eprintln!("  if a key may be stolen, run now: antiphon cluster key rotate --retire");
-        eprintln!("  otherwise, run in a few days: antiphon cluster key retire");
     }
     Ok(())
 }
@@ -110,9 +111,12 @@ fn print_status(response: api::GetKeyStatusResponse) {
     outln!("cluster key {} is active", status.active_key_id);
     if status.oldest_accepted_key_id < status.active_key_id {
         let oldest = status.oldest_accepted_key_id;
-        outln!(
-            "keys from {oldest} on are accepted; retire the older ones with: antiphon cluster key retire"
-        );
+        let until = match status.retirement_wall_ms {
+            0 => String::new(),
+            wall_ms => format!(", and all older ones retire by {}", format_timestamp(wall_ms)),
+        };
+        outln!("keys from {oldest} on are accepted{until}");
+        outln!("to retire them now, run: antiphon cluster key retire");
     } else {
         outln!("no older key is accepted");
     }

@@ -2,6 +2,7 @@
 //!
 //! The node provides its key files and its connections to the other members as a [`KeyHost`].
 
+mod expiry;
 mod invitation;
 mod join_tokens;
 mod progress;
@@ -88,7 +89,7 @@ struct KeyService {
     staff: Arc<dyn StaffDirectory>,
 }
 
-/// Adds the service to a node, and starts the task that follows key rotations.
+/// Adds the service to a node, and starts the tasks that follow key rotations and retire old keys.
 pub fn register(
     context: &ServiceContext,
     registry: &mut Registry,
@@ -102,6 +103,8 @@ pub fn register(
         stop.run_until_cancelled(follower.follow_rotations()).await;
     };
     context.env.edge.spawn("key rotation", following).detach();
+    let expiring = context.stop.clone().run_until_cancelled_owned(service.clone().expire_keys());
+    context.env.edge.spawn("key expiry", expiring).detach();
     registry.serve(&v1::SCHEMA, &[declare], service);
 }
 

@@ -44,21 +44,24 @@ impl KeyService {
                 "the cluster has only one key; replace it first with: antiphon cluster key rotate",
             ));
         }
-        let retired = KeyState { active, oldest_accepted: active, ..before };
+        let mut retired = KeyState { active, ..before };
+        retired.retire_before(active);
         let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &retired).use_reserve();
         Ok((writes, RetireKeysResponse::default()))
     }
 
     pub(crate) async fn get_status(&self) -> Result<GetKeyStatusResponse, Refusal> {
-        let recorded = accepted_keys(&self.context.store).await?;
-        let oldest_accepted_key_id = (*recorded.start()).max(1);
+        let read = self.context.store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
+        let recorded = read.map(|read| read.value).unwrap_or_default();
+        let oldest_accepted_key_id = recorded.oldest_accepted.max(1);
         let pending_nodes = self.wait_for_erasure(oldest_accepted_key_id).await;
         let status = KeyStatus {
-            active_key_id: self.context.keyring.active().max(*recorded.end()),
+            active_key_id: self.context.keyring.active().max(recorded.active),
             oldest_accepted_key_id,
             outdated_secrets: self.count_secrets_before(oldest_accepted_key_id)?,
             pending_nodes,
+            retirement_wall_ms: recorded.scheduled.last().map_or(0, |last| last.due_wall_ms),
         };
         Ok(GetKeyStatusResponse { status: Some(status) })
     }

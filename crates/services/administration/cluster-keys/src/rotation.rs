@@ -17,6 +17,7 @@ use service_kit::{
 };
 
 use crate::KeyService;
+use crate::expiry::ScheduledRetirement;
 use crate::v1::{RotateKeyRequest, RotateKeyResponse};
 
 /// The ID of the only [`KeyState`] record.
@@ -40,6 +41,9 @@ pub(crate) struct KeyState {
     /// The keys before this one are retired. It is 0 before the first retirement.
     #[prost(uint32, tag = "3")]
     pub(crate) oldest_accepted: u32,
+    /// The retirements that are yet to come, with the oldest keys first.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) scheduled: Vec<ScheduledRetirement>,
 }
 
 service_kit::entity!(|state| KeyState {
@@ -117,10 +121,12 @@ impl KeyService {
             );
             return Err(refusal(ErrorReason::ClusterDegraded, message));
         }
-        let mut activated = KeyState { active: key_id, ..reservation.value };
+        let mut activated = KeyState { active: key_id, ..reservation.value.clone() };
         if request.retire_old_keys {
-            activated.oldest_accepted = key_id;
+            activated.retire_before(key_id);
         }
+        self.advance_expiry(&mut activated);
+
         let mut transaction = Transaction::default();
         transaction.update(&reservation, &activated);
         for older in reservation.value.active.max(1)..key_id {
@@ -143,7 +149,7 @@ impl KeyService {
     }
 
     /// Encrypts every value that an older key encrypted with the active key.
-    async fn reseal(&self) -> Result<(), Refusal> {
+    pub(crate) async fn reseal(&self) -> Result<(), Refusal> {
         let store = &self.context.store;
         let keyring = &self.context.keyring;
         let is_current = |state: &Stored<KeyState>| state.value.active >= keyring.active();
