@@ -36,7 +36,7 @@ impl SingleNode {
         );
         std::fs::write(&config, text)?;
         let config = config.to_str().context("the path is not UTF-8")?;
-        let initialized = run(&["init", "--config", config]).await?;
+        let initialized = run(&["init", "--profile", "lan", "--config", config]).await?;
         ensure!(initialized.code == Some(0), "{initialized:?}");
         let child = Command::new("sh")
             .args(["-c", &format!("{limits} && exec \"$0\" \"$@\"")])

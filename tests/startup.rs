@@ -32,7 +32,7 @@ async fn failed_init_does_not_prevent_the_corrected_command() -> anyhow::Result<
         ensure!(failed.code != Some(0), "{mistake}: {failed:?}");
         ensure!(fs::read_dir(machine.dir.path())?.count() == 2, "{mistake}");
     }
-    let corrected = format!("{init} --config data/antiphon.toml --set cluster.profile=global");
+    let corrected = format!("{init} --config data/antiphon.toml");
     let corrected = machine.run(&corrected).await?;
     ensure!(corrected.code == Some(0), "{corrected:?}");
     corrected.ensure_stderr("profile global")
@@ -133,7 +133,7 @@ async fn nodes_that_run_the_same_command_form_a_cluster() -> anyhow::Result<()> 
         nodes.push(machine.spawn(&format!("{shared} {}", machine.flags(site)))?);
     }
     let flags = format!("{shared} {}", machines[0].flags("fra"));
-    machines[0].succeed(&format!("init {flags}")).await?;
+    machines[0].succeed(&format!("init --profile lan {flags}")).await?;
     for node in &mut nodes {
         node.wait_until_serving().await?;
     }

@@ -31,7 +31,7 @@ start_node() {
     local flags=(--config "$work/$site.toml" --data "$work/$site" --site "$site" --api "127.0.0.1:$api"
         --peer "127.0.0.1:$((api + 1))" --set "listen.admin=127.0.0.1:$((api + 2))" "${node_flags[@]}")
     if (($1 == 0)); then
-        "$antiphon" init --name acme --routing "$routing" "${flags[@]}" \
+        "$antiphon" init --name acme --profile lan --routing "$routing" "${flags[@]}" \
             >"$work/init.log" 2>&1 || { cat "$work/init.log" >&2 && exit 1; }
         admin_token=$("$antiphon" token admin --data "$work/$site")
         command=(serve --config "$work/$site.toml")

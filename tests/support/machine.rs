@@ -125,7 +125,7 @@ impl Machine {
 
     /// Creates a cluster and runs its first node.
     pub async fn bootstrap(&self) -> anyhow::Result<Child> {
-        self.succeed(&format!("init {}", self.flags("fra"))).await?;
+        self.succeed(&format!("init --profile lan {}", self.flags("fra"))).await?;
         self.start_until("serve", "ready api=").await
     }
 

@@ -76,7 +76,8 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, c
   }
 
   try {
-    const init = (flags) => run("init", "--name", "acme", ...flags, ...(routing ? ["--routing", routing] : []));
+    const init = (flags) =>
+      run("init", "--name", "acme", "--profile", "lan", ...flags, ...(routing ? ["--routing", routing] : []));
     const { stderr } = await (create ?? init)(first.flags);
     const token = (await run("token", "admin", "--data", first.data)).stdout.trim();
     const api = (method, request) => apiClient(nodes.find(({ child }) => !child.killed).url, token)(method, request);

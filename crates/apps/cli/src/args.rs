@@ -297,7 +297,7 @@ pub struct InitArgs {
     pub node: NodeConfigArgs,
     /// Set of Raft timeouts, chosen by the network latency between sites.
     ///
-    /// Defaults to `cluster.profile`, or to `lan` if that is not set. `cluster profile set` changes it later.
+    /// Defaults to `cluster.profile`, or to `global` if that is not set. `cluster profile set` changes it later.
     #[arg(long, value_enum)]
     pub profile: Option<ProfileArg>,
     /// Initial routing configuration. Without it, the cluster starts with no queues or agents.

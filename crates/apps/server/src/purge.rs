@@ -51,14 +51,34 @@ impl LocalStorage {
         Ok(PurgeSpace::new(needed_bytes, space))
     }
 
-    async fn erase_logs(&self) -> io::Result<()> {
+    /// Fails with what is missing unless the disk has room for `needed_bytes`.
+    async fn require_space(&self, needed_bytes: u64) -> io::Result<()> {
+        let shortage = self.space_for(needed_bytes).await?.shortage();
+        shortage.map_or(Ok(()), |shortage| Err(io::Error::other(shortage)))
+    }
+
+    async fn erase_logs(&self, new_segment: &mut Option<u32>) -> io::Result<()> {
+        // A former replica may have written to the segment of an earlier attempt.
+        if !self.cells.former_cells().is_empty() {
+            *new_segment = None;
+        }
         self.cells.delete_former_replicas().await?;
         bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
-        let first_kept = self.wal.roll().await?;
+
+        let first_kept = match *new_segment {
+            Some(number) => number,
+            None => {
+                self.require_space(self.wal.segment_bytes()).await?;
+                *new_segment.insert(self.wal.roll().await?)
+            }
+        };
         self.control.purge_log().await?;
         for cell in self.cells.all() {
             cell.group.purge_log().await?;
         }
+
+        // Only another segment helps if this fails.
+        *new_segment = None;
         self.wal.erase_before(&self.env, first_kept).await?;
         self.snapshots.remove_unused().await
     }
@@ -76,6 +96,11 @@ impl retention::NodeStorage for LocalStorage {
         running.map(|(id, _)| id.0).collect()
     }
 
+    fn former_cells(&self) -> Option<Vec<u32>> {
+        let cells = || self.cells.former_cells().into_iter().map(|id| id.0).collect();
+        self.cells.is_control_synced().then(cells)
+    }
+
     fn revision(&self, group: u32) -> u64 {
         match group {
             CONTROL_GROUP => self.state.records().revision(),
@@ -88,7 +113,8 @@ impl retention::NodeStorage for LocalStorage {
         let index_bytes = self.cells.node_archive().store.compaction_bytes().await;
         let largest =
             self.cells.all().iter().map(|cell| copy_bytes(cell)).fold(index_bytes, u64::max);
-        self.space_for(largest).await
+        // The log can stay larger by its new segment, because its first one is small.
+        self.space_for(largest + self.wal.segment_bytes()).await
     }
 
     async fn purge_conversations(&self) -> Result<(), String> {
@@ -108,22 +134,24 @@ impl retention::NodeStorage for LocalStorage {
         let cell = self.replica(CellId(cell))?;
         let failed =
             |error: io::Error| format!("cannot copy the records of {}: {error}", cell.name);
-        let space = self.space_for(copy_bytes(&cell)).await.map_err(failed)?;
-        if let Some(shortage) = space.shortage() {
-            return Err(failed(io::Error::other(shortage)));
-        }
+        self.require_space(copy_bytes(&cell)).await.map_err(failed)?;
         if let Some(journal) = self.wal.journal() {
             journal.free_space(u64::MAX).await;
         }
         cell.group.rewrite_table(revision).await.map_err(failed)
     }
 
-    async fn purge_logs(&self) -> Result<(), String> {
-        self.erase_logs().await.map_err(|error| format!("cannot delete the old log: {error}"))
+    async fn purge_logs(&self, new_segment: &mut Option<u32>) -> Result<(), String> {
+        let erased = self.erase_logs(new_segment).await;
+        erased.map_err(|error| format!("cannot delete the old log: {error}"))
     }
 
     async fn purge_archive_files(&self) -> Result<(), String> {
         let hosted = Vec::from_iter(self.placed_on(&self.node_name).into_iter().map(|(id, _)| id));
         self.cells.node_archive().purge_files(&hosted).await
+    }
+
+    async fn purge_former_archive(&self, cell: u32) -> Result<(), String> {
+        self.cells.node_archive().purge_files_of(CellId(cell)).await
     }
 }

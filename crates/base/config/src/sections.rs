@@ -228,7 +228,8 @@ crate::keys::declare! {
         /// The connection age in seconds after which the node requests that the client reconnect.
         /// A change applies only to new connections.
         connection_age_s: u64 = 3_600, range(60, 86_400), live();
-        /// The size of a log segment in MiB. 0 selects 64 KiB, for testing segment rollover.
+        /// The size of a log segment in MiB. A disk that holds fewer than 32 of them gets smaller ones.
+        /// 0 selects 64 KiB, for testing segment rollover.
         log_segment_mib: u32 = 64, range(0, 1_024);
     }
 

@@ -355,6 +355,15 @@ impl NodeArchive {
         }
         self.store.compact_index().await.map_err(|error| error.to_string())
     }
+
+    /// Like [`Self::purge_files`], for one cell that this node has left.
+    ///
+    /// # Errors
+    /// Returns what the deletion is waiting for. The caller tries again.
+    pub async fn purge_files_of(&self, cell: CellId) -> Result<(), String> {
+        self.purge_former_cell(cell.0).await?;
+        self.store.compact_index().await.map_err(|error| error.to_string())
+    }
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ use topology::command::{FIRST_NODE, TimingProfile};
 #[derive(Debug, Clone, Default)]
 pub struct InitOptions {
     /// The cluster-wide timing profile (set of Raft timeouts). If `None`, the profile in the node
-    /// configuration is used, which defaults to `lan`.
+    /// configuration is used, which defaults to `global`.
     pub profile: Option<TimingProfile>,
     /// The initial routing configuration as TOML. If `None`, the cluster starts with the default
     /// policy and no queues or agents.
@@ -56,8 +56,7 @@ pub struct InitOptions {
     /// If true, all sites share one cell, so each queue has a single global order. Otherwise each
     /// site gets its own cell, which operates independently. Cannot be changed later.
     pub one_cell: bool,
-    /// If true, the first node serves alone, without redundancy, until three sites have joined. The
-    /// default profile is then `global`, so that the other sites can be anywhere.
+    /// If true, the first node serves alone, without redundancy, until three sites have joined.
     pub single_node: bool,
 }
 
@@ -113,12 +112,7 @@ pub async fn init(
         node_name: config.node_name(),
         site: config.site.name.clone(),
         region: config.site.region.clone(),
-        profile: options
-            .profile
-            .or(configured)
-            .or(options.single_node.then_some(TimingProfile::Global))
-            .unwrap_or(TimingProfile::Lan)
-            .to_string(),
+        profile: options.profile.or(configured).unwrap_or(TimingProfile::Global).to_string(),
     };
     let (keyring, authority) = match keys {
         Some(keys) => keys,
@@ -246,13 +240,25 @@ const SMALL_SEGMENT_MIB: u32 = 8;
 /// two sweeps.
 const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
 
-/// Returns the segment size and journal limits of the write-ahead log from the configuration.
-pub fn wal_options(config: &Config) -> WalOptions {
+/// A log segment takes at most this share of the disk, because the log holds several of them.
+const SEGMENTS_PER_DISK_MIN: u64 = 32;
+/// The size below which a small disk does not shrink the segments any further.
+const FITTED_SEGMENT_BYTES_MIN: u64 = 4 << 20;
+
+/// Returns the segment size and journal limits of the write-ahead log, from the configuration and the
+/// size of the disk.
+pub async fn wal_options(config: &Config, env: &Env) -> WalOptions {
     let mib = config.limits.log_segment_mib;
     let base = if mib < SMALL_SEGMENT_MIB { WalOptions::small() } else { WalOptions::default() };
     let segment_bytes = config.limits.log_segment_bytes();
+
+    // The log itself reports a disk that cannot be read.
+    let space = env.disk.space(Path::new(&config.node.data_dir)).await;
+    let share_bytes = space.map_or(u64::MAX, |space| space.total_bytes / SEGMENTS_PER_DISK_MIN);
+    let fitting_bytes = (share_bytes >> 20 << 20).max(FITTED_SEGMENT_BYTES_MIN);
+
     WalOptions {
-        segment_bytes,
+        segment_bytes: segment_bytes.min(fitting_bytes),
         journal: Some(JournalOptions {
             days: config.storage.journal_retention_days,
             max_bytes: u64::from(config.storage.journal_max_gib) << 30,

@@ -164,7 +164,7 @@ pub async fn recover(
     let report = verify_directory_without(env.disk.clone(), &dir, abandoned).await?;
     let mut data = DataDir::open(env, &dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
-    let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
+    let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config, env).await).await?;
     let done = rewrite_groups(&verified, &mut data, &wal, env).await;
     wal.close().await;
     let recovered = Recovered { cluster_id: done?, plan: verified.to_plan() };
@@ -209,7 +209,7 @@ async fn begin_era(
         identity,
         cells,
         snapshots: snapshots.map_err(std::io::Error::other)?,
-        wal: Wal::open(env, &data.log_dir(), wal_options(config)).await?.0,
+        wal: Wal::open(env, &data.log_dir(), wal_options(config, env).await).await?.0,
     };
     let write = async {
         // The control group is first, because a repeated recovery chooses its era above this one.

@@ -165,7 +165,7 @@ impl RestorePlan {
         certificates::found_cluster(env, dir, &authority, keyring, node_id, state.next_node.0)
             .await?;
         let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
-        let wal = Wal::open(env, &data.log_dir(), wal_options(config)).await;
+        let wal = Wal::open(env, &data.log_dir(), wal_options(config, env).await).await;
         let writer = EraWriter {
             era,
             wall_ms,

@@ -24,7 +24,7 @@ fn read_snapshots(config: &Config, env: &Env) -> SnapshotStore {
 /// Fails if a file is missing, damaged or unreadable.
 pub async fn read_log(config: &Config, env: &Env) -> Result<StoredLog, NodeError> {
     let dir = Path::new(&config.node.data_dir);
-    let mut options = wal_options(config);
+    let mut options = wal_options(config, env).await;
     options.cache_bytes = env.memory.scale(options.cache_bytes);
     let log = StoredLog::read(env, &dir.join("log"), options).await?;
     let snapshots = read_snapshots(config, env);

@@ -19,6 +19,15 @@ use types::ids::{CellId, NodeId};
 use crate::{CellHost, group_markers};
 
 impl CellHost {
+    /// Returns the cells that this node has left, and whose log it still has.
+    pub fn former_cells(&self) -> Vec<CellId> {
+        let control = self.shared.deps.control.latest();
+        let node = NodeId(self.shared.deps.node);
+        let is_former =
+            |id: &CellId| self.has_local_log(*id) && !should_host_replica(&control, *id, node);
+        control.cells.keys().copied().filter(is_former).collect()
+    }
+
     /// Deletes the log entries, snapshots and records of every cell that this node has left.
     ///
     /// # Errors

@@ -74,4 +74,12 @@ pub trait LocalCopies: Send + Sync {
     /// # Errors
     /// Returns what the purge is waiting for, without any customer data. The caller tries again.
     async fn purge(&self) -> Result<(), String>;
+
+    /// Removes what was derived from this node's replica of a cell that it has left.
+    ///
+    /// # Errors
+    /// See [`Self::purge`].
+    async fn remove_cell(&self, _cell: u32) -> Result<(), String> {
+        Ok(())
+    }
 }

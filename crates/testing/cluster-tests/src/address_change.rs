@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bootstrap::{InitOptions, init};
+use bootstrap::init;
 use config::Config;
 use platform::{BoxConn, CreateMode, DiskQueue, Env, Listener, Network, OpenFileOptions, memory};
 use server::{Node, run};
@@ -75,7 +75,7 @@ async fn wait_until_formed(nodes: &[Node]) {
 
 async fn first_cluster(env: &Env) -> Vec<Node> {
     let first = config(SITES[0], FIRST_PORTS[0], &[]);
-    init(&first, env, InitOptions::default()).await.unwrap();
+    init(&first, env, crate::startup::lan_options()).await.unwrap();
     start_all(env, FIRST_PORTS, [&[], &[101], &[101]]).await
 }
 
@@ -118,7 +118,7 @@ async fn another_cluster_at_an_old_address_is_ignored() {
     let env = memory::env(2);
     kill(first_cluster(&env).await).await;
     let other = config("syd", FIRST_PORTS[0], &[]);
-    init(&other, &env, InitOptions::default()).await.unwrap();
+    init(&other, &env, crate::startup::lan_options()).await.unwrap();
     let other = start(&env, other).await;
     let seeds: &[u16] = &[FIRST_PORTS[0], 201];
     let nodes = start_all(&env, [201, 202, 203], [seeds; 3]).await;

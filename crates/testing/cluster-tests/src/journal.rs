@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bootstrap::{InitOptions, init};
+use bootstrap::init;
 use bytes::Bytes;
 use config::Config;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
@@ -35,7 +35,7 @@ fn config(site: &str) -> Config {
 
 /// Starts a three-site cluster. The tests inspect the first node.
 async fn formed(env: &Env) -> [Node; 3] {
-    init(&config("sha"), env, InitOptions::default()).await.unwrap();
+    init(&config("sha"), env, crate::startup::lan_options()).await.unwrap();
     let first = run(config("sha"), env.clone()).await.unwrap();
     let join = |site| {
         let mut joining = config(site);

@@ -394,7 +394,7 @@ async fn node_that_leaves_a_cell_keeps_none_of_its_text_and_can_rejoin() {
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
     evicted(&dev, &sealed_conversation(&env, &client, &canary(KEPT)).await).await;
-    let files_with_text = async |site: &str| grep(&env, &Path::new("/cluster").join(site)).await;
+    let files_with_text = async |site: &str| grep(&env, &Path::new("/memory").join(site)).await;
     assert_ne!(files_with_text("fra").await, []);
 
     let late = late_site::join_site(&env, &dev, "gru").await;

@@ -36,8 +36,13 @@ async fn startup_error(config: Config, env: &Env) -> NodeError {
     }
 }
 
+/// Returns the options of a cluster with short elections.
+pub(super) fn lan_options() -> InitOptions {
+    InitOptions { profile: Some(TimingProfile::Lan), ..InitOptions::default() }
+}
+
 pub(super) async fn bootstrapped(env: &Env) -> Node {
-    init(&config("sha"), env, InitOptions::default()).await.unwrap();
+    init(&config("sha"), env, lan_options()).await.unwrap();
     run(config("sha"), env.clone()).await.unwrap()
 }
 
@@ -47,7 +52,7 @@ async fn data_directory_can_be_initialized_only_once() {
     let identity = init(&config("sha"), &env, InitOptions::default()).await.unwrap();
     assert_eq!(
         (identity.node_id, identity.node_name.as_str(), identity.profile.as_str()),
-        (1, "sha-n1", "lan")
+        (1, "sha-n1", "global")
     );
     let again = init(&config("sha"), &env, InitOptions::default()).await.unwrap_err();
     assert!(matches!(again, NodeError::AlreadyInitialized { .. }), "{again}");
@@ -111,7 +116,7 @@ async fn node_with_a_lost_log_refuses_to_start() {
 #[tokio::test(start_paused = true)]
 async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     let env = memory::env(1);
-    let identity = init(&config("sha"), &env, InitOptions::default()).await.unwrap();
+    let identity = init(&config("sha"), &env, lan_options()).await.unwrap();
     let dir = Path::new("/sha");
     let (wal, _) = Wal::open(&env, &dir.join("log"), WalOptions::small()).await.unwrap();
     let identity = raft::Identity {
@@ -258,10 +263,9 @@ async fn new_cluster_has_no_queues_or_agents_and_limits_floods() {
 #[tokio::test(start_paused = true)]
 async fn init_refuses_settings_with_which_the_node_could_not_start() {
     let env = memory::env(1);
-    let mut global = config("sha");
-    global.cluster.profile = "global".to_owned();
-    let other_profile = InitOptions { profile: Some(TimingProfile::Lan), ..InitOptions::default() };
-    let error = init(&global, &env, other_profile).await.unwrap_err();
+    let mut configured = config("sha");
+    configured.cluster.profile = "regional".to_owned();
+    let error = init(&configured, &env, lan_options()).await.unwrap_err();
     assert!(matches!(error, NodeError::Config(_)), "{error}");
     let oversized = InitOptions {
         routing_config: Some(format!(
@@ -270,10 +274,10 @@ async fn init_refuses_settings_with_which_the_node_could_not_start() {
         )),
         ..InitOptions::default()
     };
-    let error = init(&global, &env, oversized).await.unwrap_err();
+    let error = init(&configured, &env, oversized).await.unwrap_err();
     assert!(matches!(error, NodeError::RoutingConfig(_)), "{error}");
-    let identity = init(&global, &env, InitOptions::default()).await.unwrap();
-    assert_eq!(identity.profile, "global");
+    let identity = init(&configured, &env, InitOptions::default()).await.unwrap();
+    assert_eq!(identity.profile, "regional");
 }
 
 /// Starts a server that sends `reply` on every connection and then closes it. Returns its address.

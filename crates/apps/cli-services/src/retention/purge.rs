@@ -12,8 +12,9 @@ use cli_core::{OutputFormat, json};
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a node may be unreachable before the wait fails. A lost connection returns sooner.
-const UNREACHABLE_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a node may be unreachable or lack space before the wait fails. A lost connection returns
+/// sooner, and so does the report of a node that has more space now.
+const PATIENCE: Duration = Duration::from_secs(10);
 const STATUS_HINT: &str = "antiphon retention purge";
 
 /// The flags of a command that can wait for a purge.
@@ -21,7 +22,7 @@ const STATUS_HINT: &str = "antiphon retention purge";
 pub(crate) struct WaitArgs {
     /// Purge erased customers from every node's disk now, and return when that is done.
     ///
-    /// This also deletes the audit journals. It fails if a node is unreachable.
+    /// This also deletes the audit journals. It fails if a node is unreachable or lacks disk space.
     #[arg(long)]
     wait: bool,
     /// How long `--wait` waits, such as 90s, 15m or 2h.
@@ -38,22 +39,20 @@ impl WaitArgs {
         let request = api::StartPurgeRequest { request_id: conn.client.request_id() };
         let purge = conn.start_operation(request, self.wait_timeout).await?.purge;
         let started = Instant::now();
-        let mut all_reachable = started;
+        let mut unhindered = started;
         loop {
             let status = conn.poll_operation(api::GetPurgeStatusRequest {}).await?;
             if status.completed >= purge {
                 eprintln!("purged the erased data from all nodes");
                 return Ok(());
             }
-            let unreachable = names_behind(&status, purge, |node| !node.is_reachable);
-            if unreachable.is_empty() {
-                all_reachable = Instant::now();
-            } else if all_reachable.elapsed() >= UNREACHABLE_PATIENCE {
-                let message = format!(
-                    "cannot reach {unreachable}; the erased data stays there until each node returns"
-                );
-                let error = CliError::new(message).with_exit(Exit::Degraded);
-                return Err(error.with_hint(STATUS_HINT));
+            match obstacle(&status, purge) {
+                None => unhindered = Instant::now(),
+                Some(message) if unhindered.elapsed() >= PATIENCE => {
+                    let error = CliError::new(message).with_exit(Exit::Degraded);
+                    return Err(error.with_hint(STATUS_HINT));
+                }
+                Some(_) => {}
             }
             if started.elapsed() >= self.wait_timeout {
                 let what = format!("{} not purged", names_behind(&status, purge, |_| true));
@@ -63,6 +62,19 @@ impl WaitArgs {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Describes why waiting for `purge` is useless until an operator acts.
+fn obstacle(status: &api::GetPurgeStatusResponse, purge: u64) -> Option<String> {
+    let unreachable = names_behind(status, purge, |node| !node.is_reachable);
+    if !unreachable.is_empty() {
+        return Some(format!(
+            "cannot reach {unreachable}; the erased data stays there until each node returns"
+        ));
+    }
+
+    let full = status.nodes.iter().find(|node| node.completed < purge && node.lacks_space)?;
+    Some(format!("{} lacks space for the purge: {}", full.node, full.waiting_for))
 }
 
 /// Returns the names of the selected nodes that have not completed `purge`, separated by commas.

@@ -31,6 +31,9 @@ use super::types::{ArchiveError, ArchiveRecord};
 use super::writer::ArchiveRequest;
 use crate::frame::FileHeader;
 
+/// The margin for a copy of a small index, as a multiple of its size.
+const COPY_MARGIN_FACTOR: u64 = 7;
+
 /// The name of a file in its cell's directory until it replaces a segment.
 pub const REPLACEMENT_NAME: &str = "segment.new";
 /// Size of one write to a replacement, in bytes. Other requests to the disk run in between.
@@ -78,7 +81,10 @@ impl Archive {
 
     /// Returns the free space that [`Self::compact_index`] needs.
     pub async fn compaction_bytes(&self) -> u64 {
-        self.status().await.index_bytes.saturating_add(self.core.opener.min_free_bytes())
+        // The copy rewrites its pages while it is filled. A small index needs little room for that.
+        let index_bytes = self.status().await.index_bytes;
+        let margin_bytes = index_bytes.saturating_mul(COPY_MARGIN_FACTOR);
+        index_bytes.saturating_add(margin_bytes.min(self.core.opener.min_free_bytes()))
     }
 
     /// Copies the index into new files, and deletes the old ones with everything that was ever

@@ -23,6 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLLS_MAX: usize = 600;
 
 impl Wal {
+    /// Returns the disk space that [`Self::roll`] takes until the older segments are deleted.
+    pub fn segment_bytes(&self) -> u64 {
+        self.core.options.segment_bytes
+    }
+
     /// Starts a new segment, and returns its number. Every earlier operation is in an older one.
     ///
     /// # Errors

@@ -2,8 +2,10 @@
 //!
 //! `service-kit` enforces the periods for records, and `archive` for transcripts. `model` has the
 //! records and rules of a purge, `schedule` starts and completes one for the cluster, and `node`
-//! carries it out on this node. `space` warns before the disk is too full for that.
+//! carries it out on this node. `space` warns before the disk is too full for that. `former_cells`
+//! uses the same steps to remove a cell that this node has left.
 
+mod former_cells;
 mod model;
 mod node;
 #[cfg(test)]

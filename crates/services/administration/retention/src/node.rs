@@ -4,7 +4,7 @@
 //! them goes next. The log goes last, because only then do new snapshots hold nothing erased.
 //!
 //! Invariant: every step can be repeated. Progress is kept only in memory, so a node that restarts
-//! begins the purge again.
+//! begins the purge again. No step runs before the disk has room for all of them.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -20,18 +20,19 @@ use service_kit::{
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::Service;
+use crate::former_cells::Removal;
 use crate::model::{MARK_ID, Mark, Report, Turn};
 use crate::space::{CHECK_INTERVAL, PurgeSpace};
 
 /// The delays between attempts until the conversations are gone, because each attempt advances that.
 const POLL: RetryPolicy = RetryPolicy::growing(100, 1_000);
 /// The delays after later attempts that made no progress. They can write a lot to the disk.
-const RETRY: RetryPolicy = RetryPolicy::growing(200, 30_000);
+pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(200, 30_000);
 /// How long a replica may take to apply a mark.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a step may keep failing before that is a problem.
-const STUCK_AFTER: Duration = Duration::from_secs(300);
+pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(300);
 const STUCK_TOPIC: &str = "purge progress";
 /// Maximum length of what a report says that the node is waiting for.
 const REASON_BYTES_MAX: usize = 256;
@@ -43,6 +44,10 @@ const REASON_BYTES_MAX: usize = 256;
 pub trait NodeStorage: Send + Sync {
     /// Returns the running cells of which the named node is a member, or is becoming one.
     fn cells_of(&self, node: &str) -> Vec<u32>;
+
+    /// Returns the cells that this node has left and still has a replica of, or `None` until it knows
+    /// the current placement.
+    fn former_cells(&self) -> Option<Vec<u32>>;
 
     /// Returns the revision of this node's records of a group, or 0 if it has no replica.
     fn revision(&self, group: u32) -> u64;
@@ -57,10 +62,15 @@ pub trait NodeStorage: Send + Sync {
     async fn rewrite_records(&self, cell: u32, revision: u64) -> Result<(), String>;
 
     /// Deletes former replicas, the log so far, the journal and all but the newest snapshots.
-    async fn purge_logs(&self) -> Result<(), String>;
+    ///
+    /// The caller keeps `new_segment` between attempts, so that each does not start another segment.
+    async fn purge_logs(&self, new_segment: &mut Option<u32>) -> Result<(), String>;
 
     /// Deletes the archives of former cells, and copies the archive's index into new files.
     async fn purge_archive_files(&self) -> Result<(), String>;
+
+    /// Like [`Self::purge_archive_files`], for one former cell.
+    async fn purge_former_archive(&self, cell: u32) -> Result<(), String>;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,20 +113,26 @@ struct Run {
     purge: u64,
     cells: Vec<u32>,
     done: BTreeSet<Step>,
+    /// True once the disk had room for the whole purge.
+    has_started: bool,
+    /// See [`NodeStorage::purge_logs`].
+    new_segment: Option<u32>,
 }
 
 pub(crate) fn spawn(service: Service) {
     let context = service.context.clone();
     let purging = async move {
         let mut check_at = Instant::now() + CHECK_INTERVAL;
+        let mut removal = Removal::default();
         loop {
             if Instant::now() >= check_at {
+                service.remove_former_cells(&mut removal).await;
                 service.check_space().await;
                 check_at = Instant::now() + CHECK_INTERVAL;
             }
             let revision = service.context.store.local_control().0.revision();
             match service.next_run() {
-                Some(run) => service.finish(run).await,
+                Some(run) => service.finish(run, &mut removal).await,
                 None => timeout_at(check_at, service.wait_for_change(revision)).await.unwrap_or(()),
             }
             service.context.problems.set(STUCK_TOPIC, None);
@@ -131,7 +147,7 @@ fn unavailable(group: u32, refused: &Refusal) -> String {
 }
 
 impl Service {
-    fn own_cells(&self) -> Vec<u32> {
+    pub(crate) fn own_cells(&self) -> Vec<u32> {
         self.storage.cells_of(&self.context.node_name)
     }
 
@@ -146,11 +162,17 @@ impl Service {
         let report = report.map(|report| report.value).unwrap_or_default();
         let cells = self.own_cells();
         let is_behind = report.completed_with(&purges, &cells) < purges.started;
-        is_behind.then(|| Run { purge: purges.started, cells, done: BTreeSet::new() })
+        is_behind.then(|| Run {
+            purge: purges.started,
+            cells,
+            done: BTreeSet::new(),
+            has_started: false,
+            new_segment: None,
+        })
     }
 
     /// Attempts a purge until it is complete and reported, or until the node's cells change.
-    async fn finish(&self, mut run: Run) {
+    async fn finish(&self, mut run: Run, removal: &mut Removal) {
         let mut failures = 0;
         let mut failing_since = None;
         while run.cells == self.own_cells() {
@@ -176,6 +198,8 @@ impl Service {
                 let problem = format!("the purge has been waiting for minutes: {reason}");
                 self.context.problems.set(STUCK_TOPIC, Some(problem));
             }
+            // This can free the space that the purge waits for.
+            self.remove_former_cells(removal).await;
             self.check_space().await;
             failures = if run.done.len() > steps_before { 1 } else { failures + 1 };
             let policy = if run.done.is_empty() { POLL } else { RETRY };
@@ -184,6 +208,12 @@ impl Service {
     }
 
     async fn attempt(&self, run: &mut Run) -> Result<(), Blocker> {
+        if !run.has_started {
+            self.require_space().await?;
+            self.withdraw_shortage().await?;
+            run.has_started = true;
+        }
+
         self.mark(CONTROL_GROUP, run.purge).await?;
         let mut marks = Vec::new();
         for cell in &run.cells {
@@ -211,14 +241,14 @@ impl Service {
         }
         blocker.map_or(Ok(()), Err)?;
         if !run.done.contains(&Step::Logs) {
-            self.storage.purge_logs().await?;
+            self.storage.purge_logs(&mut run.new_segment).await?;
             run.done.insert(Step::Logs);
         }
         // This comes last, because it can wait for an operator.
         Ok(self.storage.purge_archive_files().await?)
     }
 
-    fn local_copies(&self) -> Vec<Arc<dyn LocalCopies>> {
+    pub(crate) fn local_copies(&self) -> Vec<Arc<dyn LocalCopies>> {
         let services = self.context.links.local_copies.lock();
         services.iter().filter_map(Weak::upgrade).collect()
     }
@@ -296,8 +326,22 @@ impl Service {
             && report.is_none_or(|report| report.revision < turn.revision))
     }
 
-    /// Stores the result of an attempt if it differs from the previous one, and waits until the
-    /// local replica has it.
+    /// Clears a reported lack of space now, because the next report can be hours away.
+    async fn withdraw_shortage(&self) -> Result<(), String> {
+        let control = self.context.store.local_control();
+        let before = control.get::<Report>(&self.context.node_name).ok().flatten();
+        let Some(before) = before.filter(|before| before.value.lacks_space) else {
+            return Ok(());
+        };
+        self.store_report(&Report {
+            waiting_for: String::new(),
+            lacks_space: false,
+            ..before.value
+        })
+        .await
+    }
+
+    /// Stores the result of an attempt if it differs from the previous one.
     async fn report(&self, run: &Run, result: &Result<(), Blocker>) -> Result<(), String> {
         let store = &self.context.store;
         let node = self.context.node_name.clone();
@@ -323,9 +367,14 @@ impl Service {
         if report == before {
             return Ok(());
         }
+        self.store_report(&report).await
+    }
+
+    /// Commits a report, and waits until the local replica has it.
+    async fn store_report(&self, report: &Report) -> Result<(), String> {
         let mut writes = Transaction::default();
-        writes.put(&report).use_reserve();
-        let committed = store.commit(CONTROL_GROUP, writes).await;
+        writes.put(report).use_reserve();
+        let committed = self.context.store.commit(CONTROL_GROUP, writes).await;
         let revision = committed.map_err(|refused| unavailable(CONTROL_GROUP, &refused))?;
         self.wait_for_revision(CONTROL_GROUP, revision.unwrap_or_default()).await
     }

@@ -15,6 +15,8 @@ struct RecordedStorage {
     steps: Mutex<Vec<String>>,
     log_error: Mutex<Option<String>>,
     archive_error: Mutex<Option<String>>,
+    former_cells: Mutex<Vec<u32>>,
+    needed_bytes: Mutex<u64>,
 }
 
 #[async_trait::async_trait]
@@ -23,12 +25,16 @@ impl NodeStorage for RecordedStorage {
         vec![1, 2]
     }
 
+    fn former_cells(&self) -> Option<Vec<u32>> {
+        Some(self.former_cells.lock().clone())
+    }
+
     fn revision(&self, group: u32) -> u64 {
         self.store.replica(group).unwrap().records().revision()
     }
 
     async fn space(&self) -> std::io::Result<PurgeSpace> {
-        Ok(PurgeSpace { needed_bytes: 0, available_bytes: 1 << 30 })
+        Ok(PurgeSpace { needed_bytes: *self.needed_bytes.lock(), available_bytes: 1 << 30 })
     }
 
     async fn purge_conversations(&self) -> Result<(), String> {
@@ -41,7 +47,8 @@ impl NodeStorage for RecordedStorage {
         Ok(())
     }
 
-    async fn purge_logs(&self) -> Result<(), String> {
+    async fn purge_logs(&self, _: &mut Option<u32>) -> Result<(), String> {
+        self.former_cells.lock().clear();
         if let Some(error) = self.log_error.lock().clone() {
             return Err(error);
         }
@@ -52,6 +59,12 @@ impl NodeStorage for RecordedStorage {
     async fn purge_archive_files(&self) -> Result<(), String> {
         self.archive_error.lock().clone().map_or(Ok(()), Err)
     }
+
+    async fn purge_former_archive(&self, cell: u32) -> Result<(), String> {
+        self.purge_archive_files().await?;
+        self.steps.lock().push(format!("archive of c{cell}"));
+        Ok(())
+    }
 }
 
 fn start() -> (Service, Arc<RecordedStorage>) {
@@ -61,6 +74,8 @@ fn start() -> (Service, Arc<RecordedStorage>) {
         steps: Mutex::default(),
         log_error: Mutex::default(),
         archive_error: Mutex::default(),
+        former_cells: Mutex::default(),
+        needed_bytes: Mutex::default(),
     });
     crate::register(&context, &mut Registry::default(), storage.clone());
     (Service { context, storage: storage.clone() }, storage)
@@ -159,6 +174,41 @@ async fn purge_that_keeps_failing_is_a_problem_long_before_its_deadline() {
     *storage.log_error.lock() = None;
     settled(&service).await;
     assert!(service.context.problems.list().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn purge_takes_no_step_until_the_disk_has_room_for_all() {
+    let (service, storage) = start();
+    *storage.needed_bytes.lock() = 2 << 30;
+    service.context.store.request_purge(service.context.now_ms() - 13 * HOUR_MS).await.unwrap();
+    let refused = settled(&service).await.nodes.remove(0);
+    assert!(refused.lacks_space && refused.waiting_for.contains("2048 MiB"), "{refused:?}");
+    assert_eq!(*storage.steps.lock(), [""; 0]);
+
+    *storage.needed_bytes.lock() = 0;
+    assert_eq!(settled(&service).await.completed, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removal_of_a_former_cell_outlasts_its_replica_and_reports_what_it_waits_for() {
+    let (service, storage) = start();
+    let context = &service.context;
+    context.env.disk.create_dir_all(&context.data_dir).await.unwrap();
+    *storage.log_error.lock() = Some("permission denied".to_owned());
+    *storage.archive_error.lock() = Some("the only copy".to_owned());
+    storage.former_cells.lock().push(3);
+    settled(&service).await;
+
+    // The first attempt has deleted the replica, so only the marks on the disk remain.
+    *storage.log_error.lock() = None;
+    sleep(Duration::from_secs(300)).await;
+    assert_eq!(*storage.steps.lock(), ["logs"]);
+    assert!(context.problems.list().concat().contains("it has left: the only copy"));
+
+    *storage.archive_error.lock() = None;
+    assert_eq!(settled(&service).await.started, 0, "the other nodes have nothing to purge");
+    assert_eq!(*storage.steps.lock(), ["logs", "archive of c3"]);
+    assert!(context.problems.list().is_empty());
 }
 
 #[test]

@@ -176,6 +176,7 @@ impl Service {
                 completed,
                 is_reachable: node.is_reachable,
                 waiting_for: report.waiting_for,
+                lacks_space: report.lacks_space,
                 node: node.name,
             });
         }

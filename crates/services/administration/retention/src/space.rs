@@ -15,12 +15,12 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const WARNING_PERCENT: u64 = 80;
 const TOPIC: &str = "purge space";
 
-/// The disk space for the largest copy that a purge makes.
+/// The disk space for the temporary files of a purge.
 #[derive(Debug, Clone, Copy)]
 pub struct PurgeSpace {
-    /// The size of the copy.
+    /// The most that they take at one time.
     pub needed_bytes: u64,
-    /// The space that the copy may take.
+    /// The space that they may take.
     pub available_bytes: u64,
 }
 
@@ -55,6 +55,12 @@ impl PurgeSpace {
 }
 
 impl Service {
+    /// Fails with what is missing unless the disk has room for every step of a purge.
+    pub(crate) async fn require_space(&self) -> Result<(), String> {
+        let space = self.storage.space().await.map_err(|error| error.to_string())?;
+        space.shortage().map_or(Ok(()), |shortage| Err(format!("cannot start: {shortage}")))
+    }
+
     /// Reports whether a purge has enough space. No copy may be in progress, or it would count twice.
     pub(crate) async fn check_space(&self) {
         let problem = match self.storage.space().await {

@@ -39,7 +39,25 @@ pub(crate) async fn sweep(context: &ServiceContext, root: &Path, cells: &[String
     }
 }
 
-fn belongs_to(name: &str, cell: &str) -> bool {
+/// Deletes the index directory `name`, and fails if it remains.
+pub(crate) async fn remove_named(
+    context: &ServiceContext,
+    root: &Path,
+    name: &str,
+) -> Result<(), String> {
+    let path = root.join(name);
+    let is_removed = move || {
+        remove(&path);
+        !path.exists()
+    };
+    if context.env.compute.run(is_removed).await {
+        Ok(())
+    } else {
+        Err(format!("the search index {name} could not be deleted"))
+    }
+}
+
+pub(crate) fn belongs_to(name: &str, cell: &str) -> bool {
     name.split_once('.').is_some_and(|(prefix, _)| prefix == cell)
 }
 

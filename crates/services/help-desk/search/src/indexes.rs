@@ -25,7 +25,7 @@ use crate::stored::{IndexHits, IndexQuery};
 
 /// How often the node looks for indexes to start.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often the directories of former replicas are deleted.
+/// How often the directories without a replica are deleted, such as those of an abandoned cell.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// The number of records from which an index is built before it is searched.
 const EAGER_RECORDS_MIN: u64 = 1_000;
@@ -298,13 +298,28 @@ impl LocalCopies for Indexes {
             }
         }
         for name in unused {
-            let path = root.join(&name);
-            let remove = move || {
-                directory::remove(&path);
-                !path.exists()
-            };
-            if !self.context.env.compute.run(remove).await {
-                return Err(format!("the search index {name} could not be deleted"));
+            directory::remove_named(&self.context, &root, &name).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_cell(&self, cell: u32) -> Result<(), String> {
+        let Some(root) = directory::root(&self.context) else {
+            return Ok(());
+        };
+        let cell_name = group_name(cell);
+
+        // An index closes soon after its replica is gone. Until then, it could write new files.
+        let is_open = |((of, _), running): (&(u32, &str), &Arc<Running>)| {
+            *of == cell && running.view.has_changed().is_ok()
+        };
+        if self.running.lock().iter().any(is_open) {
+            return Err(format!("a search index of {cell_name} is still open"));
+        }
+
+        for name in directory::names(&self.context).await {
+            if directory::belongs_to(&name, &cell_name) {
+                directory::remove_named(&self.context, &root, &name).await?;
             }
         }
         Ok(())

@@ -22,7 +22,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     let config = config(&options, 0);
     let sample = InitOptions {
         routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
-        ..InitOptions::default()
+        ..crate::startup::lan_options()
     };
     init(&config, &env, sample).await.unwrap();
     let node = run(config, env.clone()).await.unwrap();
