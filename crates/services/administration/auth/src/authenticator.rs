@@ -9,13 +9,13 @@ use proto_api::v1::{Principal, Refusal, Role};
 use records::Query;
 use requests::errors::unauthenticated;
 use service_kit::block_list::{BLOCK_KIND, DISABLED_WIDGET_KIND};
-use service_kit::{CONTROL_GROUP, Entity as _};
+use service_kit::{CONTROL_GROUP, Entity as _, SealedValue};
 use tokio::sync::watch;
 
 use crate::policy::POLICY_ID;
 use crate::stored::{ApiKey, EndedVisitorSession, SignInPolicy, User};
 use crate::tokens::{self, Session, Subject};
-use crate::{Auth, DEV_TOKEN, api_keys};
+use crate::{Auth, DEV_TOKEN, api_keys, identity_secrets};
 
 /// How often the keyring is checked for a retirement.
 const KEYRING_POLL: Duration = Duration::from_secs(1);
@@ -45,6 +45,7 @@ impl Authenticator for Auth {
         match claims.subject {
             Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
             Subject::Visitor(visitor) => {
+                self.check_identity_secret(&visitor)?;
                 self.admit_visitor(visitor, claims.expires_wall_ms, address)
             }
             Subject::Staff(session) => self.staff(session, claims.expires_wall_ms),
@@ -95,8 +96,8 @@ fn system_admin(name: &str, expires_wall_ms: u64) -> Principal {
 }
 
 /// Returns a task that notifies subscribers whenever a user, an API key, the sign-in policy, a block,
-/// a disabled widget or the oldest accepted key changes after this call, until the node stops. A
-/// visitor's logout notifies only its own subscribers.
+/// a disabled widget, an identity secret or the oldest accepted key changes after this call, until the
+/// node stops. A visitor's logout notifies only its own subscribers.
 pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
     let replica = auth.context.store.replica(CONTROL_GROUP);
     let mut revisions = replica.map_or_else(|| watch::channel(0).1, |replica| replica.revisions());
@@ -127,7 +128,12 @@ pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
             };
             let kinds =
                 [User::KIND, ApiKey::KIND, SignInPolicy::KIND, BLOCK_KIND, DISABLED_WIDGET_KIND];
-            if key != seen_key || logouts.truncated || kinds.into_iter().any(has_changed) {
+            let secrets = changes_of(SealedValue::KIND);
+            let prefix = identity_secrets::sealed_name("");
+            let has_new_secret = secrets.truncated
+                || secrets.changed.iter().any(|secret| secret.id().starts_with(&prefix));
+            let has_new_key = key != seen_key || has_new_secret;
+            if has_new_key || logouts.truncated || kinds.into_iter().any(has_changed) {
                 auth.changes.send_modify(|count| *count += 1);
             }
             (seen_revision, seen_key) = (records.revision(), key);

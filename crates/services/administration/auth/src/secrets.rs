@@ -66,14 +66,17 @@ async fn set(
     let purpose = check_purpose(request)?;
     let name = sealed_name(&request.name);
     let rule = || async {
+        let earlier = auth.get::<SealedValue>(&name).await?.map(|earlier| earlier.value);
         let mut sealed = auth.context.vault.seal(&name, request.value.as_bytes());
         if let Some(purpose) = purpose {
             sealed = sealed.bind(purpose, &request.endpoint_url);
+        } else if request.name.starts_with(IDENTITY_PREFIX) {
+            sealed.purpose = auth.identity_purpose(earlier.as_ref(), request.value.as_bytes());
         }
         let mut transaction = Transaction::default();
         transaction.put(&sealed);
         // Replacing a leaked secret must work while the store is full, and so must a first backup.
-        let replaces = auth.get::<SealedValue>(&name).await?.is_some();
+        let replaces = earlier.is_some();
         if purpose == Some(SecretPurpose::Backup) || replaces {
             transaction.use_reserve();
         }

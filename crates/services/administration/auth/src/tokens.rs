@@ -10,6 +10,7 @@ use requests::errors::{RefusalExt as _, refusal, unauthenticated};
 use requests::limits;
 use serde::{Deserialize, Serialize};
 
+use crate::identity_secrets::SecretVersion;
 use crate::logout::VisitorSession;
 
 /// How many characters of the cluster ID a token contains, to recognize other clusters' tokens.
@@ -56,6 +57,9 @@ pub(crate) struct Visitor {
     /// The session of a verified customer's device.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<VisitorSession>,
+    /// The identity secret that has verified the customer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) secret: Option<SecretVersion>,
 }
 
 /// Signs and verifies one cluster's tokens.

@@ -10,6 +10,7 @@ use service_kit::token::TokenPurpose;
 use service_kit::{ChannelInfo, Channels};
 
 use crate::fixture_test::{Node, reason};
+use crate::tokens::{Claims, Signer, Subject, Visitor};
 use crate::{jwt, recovery_token, v1};
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -174,7 +175,7 @@ async fn invalid_identities_are_refused() {
 }
 
 async fn replace_identity_secret(node: &Node) {
-    let value = SECRET.to_uppercase().into();
+    let value = SECRET.to_uppercase();
     let set = v1::SetSecretRequest { name: "identity-web".into(), value, ..Default::default() };
     node.call(set).await.unwrap();
 }
@@ -198,4 +199,26 @@ async fn verified_tokens_end_when_the_identity_secret_is_replaced_or_deleted() {
         assert_eq!(node.refusal(&verified), Some(Unauthenticated));
         assert_eq!(node.refusal(&anonymous), None);
     }
+}
+
+#[tokio::test]
+async fn token_of_the_previous_release_works_until_its_secret_is_replaced() {
+    let node = Node::start(1, false).await;
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&node.context.vault.seal("secret/identity-web", SECRET.as_bytes()));
+    node.context.store.commit(service_kit::CONTROL_GROUP, writes).await.unwrap();
+    let visitor = Visitor {
+        account: "web".into(),
+        customer: "jo".into(),
+        verified: true,
+        ..Visitor::default()
+    };
+    let signer = Signer { keyring: &node.context.keyring, cluster_id: &node.context.cluster_id };
+    let expires_wall_ms = node.context.now_ms() + 1_000;
+    let token = signer.sign(&Claims { expires_wall_ms, subject: Subject::Visitor(visitor) });
+
+    set_identity_secret(&node).await;
+    assert_eq!(node.refusal(&token), None);
+    replace_identity_secret(&node).await;
+    assert_eq!(node.refusal(&token), Some(Unauthenticated));
 }

@@ -17,11 +17,12 @@ use requests::{normalize, validate};
 use serde::Deserialize;
 use serde_json::Value;
 use service_kit::block_list::ANONYMOUS_PREFIX;
-use service_kit::{Address, DAY_MS, VisitorTokens};
+use service_kit::{Address, DAY_MS, SealedValue, Stored, VisitorTokens};
 
+use crate::identity_secrets::{self, SecretVersion};
 use crate::jwt::{self, Unverified};
 use crate::tokens::{self, Claims, Subject, Visitor};
-use crate::{Auth, secrets, v1};
+use crate::{Auth, v1};
 
 /// Maximum length of a token, which must fit into the 8 KiB of a request's headers.
 const TOKEN_BYTES_MAX: usize = 5 * 1024;
@@ -132,14 +133,14 @@ async fn create(
         },
         (true, false) => renew(auth, request)?,
         (false, true) => {
-            let mut identity = verify_identity(auth, request).await?;
+            let (mut identity, secret) = verify_identity(auth, request).await?;
             expires_wall_ms = expires_wall_ms.min(jwt::wall_ms(identity.exp));
             let others = identity.identities.take().unwrap_or_default();
             let visitor = verified_visitor(&request.account, identity)?;
             link_identities(auth, &visitor, others).await?;
             let lifetime_ms = expires_wall_ms.saturating_sub(now_ms);
             let session = auth.continue_session(&request.logout_token, lifetime_ms);
-            Visitor { session: Some(session), ..visitor }
+            Visitor { session: Some(session), secret: Some(secret), ..visitor }
         }
         (false, false) => {
             return Err(field_invalid("previous_token", "cannot be combined with identity_jwt"));
@@ -198,20 +199,22 @@ fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor
 async fn verify_identity(
     auth: &Auth,
     request: &v1::CreateVisitorTokenRequest,
-) -> Result<Identity, Refusal> {
+) -> Result<(Identity, SecretVersion), Refusal> {
     let invalid = || {
         unauthenticated(
             "identity_jwt must be signed with HS256 and the account's identity secret, and have the claims `sub` and `exp`",
         )
     };
     let token = Unverified::parse(&request.identity_jwt).ok_or_else(invalid)?;
-    let verify = |secret: Option<Vec<u8>>| token.verify_hs256::<Identity>(&secret?);
-    let name = secrets::sealed_name(&format!("{}{}", secrets::IDENTITY_PREFIX, request.account));
-    let local = verify(auth.context.vault.get(&name)?);
-    let identity = match local {
-        Some(identity) => identity,
+    let verify = |sealed: Option<Stored<SealedValue>>| -> Result<_, Refusal> {
+        let opened = sealed.map(|sealed| auth.open_identity_secret(&sealed)).transpose()?;
+        Ok(opened.and_then(|(key, version)| Some((token.verify_hs256::<Identity>(&key)?, version))))
+    };
+    let name = identity_secrets::sealed_name(&request.account);
+    let (identity, secret) = match verify(auth.context.store.local_control().get(&name)?)? {
+        Some(verified) => verified,
         // The secret may have been set a moment ago.
-        None => verify(auth.open_available(&name).await?).ok_or_else(invalid)?,
+        None => verify(auth.get_available(&name).await?)?.ok_or_else(invalid)?,
     };
     if jwt::wall_ms(identity.exp) <= auth.context.now_ms() {
         return Err(refusal(ErrorReason::TokenExpired, "identity_jwt has expired"));
@@ -224,7 +227,7 @@ async fn verify_identity(
     if others.chain([&identity.sub]).any(|id| id.trim() != id) {
         return Err(field_invalid("identity_jwt", "has an ID that starts or ends with a space"));
     }
-    Ok(identity)
+    Ok((identity, secret))
 }
 
 /// Normalizes and validates an identity by the rules for opening a conversation.
