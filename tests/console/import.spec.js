@@ -22,6 +22,7 @@ test("a mailbox file is tried, imported and then part of the export", async ({ p
   const file = { name: "old.mbox", mimeType: "application/mbox", buffer: Buffer.from(mails.join("\n\n")) };
   await page.getByLabel("Choose a file").setInputFiles(file);
   await page.getByLabel("Addresses from which your team has written").fill("@old.example");
+  await page.getByLabel("Mailbox for the tickets").selectOption({ index: 1 });
   await expectAccessible(page, "settings-import");
 
   await button("Start a dry run").click();

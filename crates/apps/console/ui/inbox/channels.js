@@ -5,6 +5,7 @@ import { icon } from "../components/icon.js";
 import { connection } from "../lib/connection.js";
 import { readable } from "../lib/names.js";
 import { html, signal } from "../lib/preact.js";
+import { load, save } from "../lib/storage.js";
 import { t } from "./channel-messages.js";
 
 /** The channels of the sample routing configuration. A name such as `web-demo` counts as `web`. */
@@ -34,6 +35,17 @@ export const isMailbox = (name) => !!findAccount(name)?.email;
 
 /** Returns the accounts that can send mail. */
 export const mailboxes = () => accounts.value.filter(({ email }) => email);
+
+const MAILBOX_KEY = "inbox.mailbox";
+
+/** Returns the sender of a new mail: the only mailbox, or the one that was chosen last. Otherwise the author chooses. */
+export function usualMailbox() {
+  const names = mailboxes().map(({ account }) => account);
+  return names.find((name) => names.length === 1 || name === load(MAILBOX_KEY, "")) ?? "";
+}
+
+/** @param {string} account */
+export const rememberMailbox = (account) => save(MAILBOX_KEY, account);
 
 /** @param {channels.Channel} found */
 function kindOf({ adapter, channel }) {

@@ -102,16 +102,29 @@ impl Service {
         if import.dry_run { Ok(()) } else { self.add_names(header.names).await }
     }
 
-    /// Returns the first email account, and adds one if there is none. A dry run then gets another
-    /// account to count with.
+    /// Returns the only email account, and adds one if there is none. A dry run then gets another
+    /// account to count with. Accounts that are not connected count only if none is.
     pub(crate) async fn default_mailbox(&self, is_dry: bool) -> Result<String, Refusal> {
         let config = self.context.routing_config()?;
+        let mut mailboxes = Vec::new();
         for (id, account) in &config.channel_accounts {
             if account.channel.as_str().split('-').next() == Some(EMAIL) {
-                return Ok(id.to_string());
+                mailboxes.push(id.as_str());
             }
         }
-        self.add_account(EMAIL, is_dry).await
+        let channels = self.context.links.channels.get()?;
+        let is_connected = |id: &&str| channels.info(id).is_some_and(|info| info.is_email);
+        if mailboxes.iter().any(is_connected) {
+            mailboxes.retain(is_connected);
+        }
+        match mailboxes[..] {
+            [] => self.add_account(EMAIL, is_dry).await,
+            [only] => Ok(only.to_owned()),
+            _ => {
+                let problem = format!("must name one of the mailboxes {}", mailboxes.join(", "));
+                Err(requests::errors::field_invalid("account", problem))
+            }
+        }
     }
 
     /// Adds an account of a channel type, and returns its ID. A dry run gets an existing account.

@@ -7,7 +7,7 @@ import { showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { plain } from "../../components/text.js";
 import { html, useLayoutEffect } from "../../lib/preact.js";
-import { mailboxes } from "../channels.js";
+import { mailboxes, usualMailbox } from "../channels.js";
 import { t } from "../messages.js";
 import { NEW_MAIL } from "../paths.js";
 import { hasDraft, saved, setEnvelope, setSaved } from "../saved.js";
@@ -38,7 +38,7 @@ export function currentEnvelope(item) {
     bcc = [],
     subject = "",
     sequence = 0,
-    account = mailboxes()[0]?.account ?? "",
+    account = usualMailbox(),
   } = stored;
   return { kind, sequence, account, to, cc, bcc, subject, answers };
 }

@@ -5,7 +5,7 @@ import { plain } from "../../components/text.js";
 import { accountName } from "../../lib/names.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
-import { mailboxes } from "../channels.js";
+import { mailboxes, rememberMailbox } from "../channels.js";
 import { t } from "../messages.js";
 import { NEW_MAIL } from "../paths.js";
 import { t as tickets } from "../ticket/messages.js";
@@ -16,8 +16,14 @@ import { changeEnvelope, currentEnvelope, offeredAddresses } from "./audience.js
 
 /** @param {{id: string, account: string}} props */
 function Sender({ id, account }) {
+  /** @param {{currentTarget: HTMLSelectElement}} event */
+  function choose({ currentTarget: { value } }) {
+    rememberMailbox(value);
+    changeEnvelope({ id }, { account: value });
+  }
   return html`<label class="addresses"><span class="muted">${t("from")}</span>
-    <select value=${account} onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => changeEnvelope({ id }, { account: event.currentTarget.value })}>
+    <select value=${account} onChange=${choose}>
+      ${!account && html`<option value="">${t("chooseSender")}</option>`}
       ${mailboxes().map((mailbox) => html`<option key=${mailbox.account} value=${mailbox.account}>${mailbox.publicAddress || accountName(mailbox.account)}</option>`)}
     </select>
   </label>`;

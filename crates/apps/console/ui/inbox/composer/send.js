@@ -38,6 +38,7 @@ export function fileStore(draft) {
   const { id, ticket, work } = item;
   if (id === NEW_MAIL) {
     const owner = firstRecipient(draft);
+    if (!owner.account) return t("senderMissing");
     if (!isAddress(owner.customer)) return t("recipientBeforeFiles");
     return async (file, options) => ({
       ...(await uploadTicketFile(owner, file, options)),
@@ -69,11 +70,12 @@ export function obstacleOf(draft) {
   if (expired) return t("fileExpired", { name: expired.name });
   if (!isMail) return undefined;
   if (!item.ticket && item.id !== NEW_MAIL) return t("needsTicket");
-  const { to, cc, bcc, subject } = currentEnvelope(item);
+  const { account, to, cc, bcc, subject } = currentEnvelope(item);
   const invalid = [...to, ...cc, ...bcc].find((address) => !isAddress(address));
   if (invalid) return t("invalidAddress", { address: invalid });
   if (to.length === 0) return t("recipientMissing");
   if (item.id !== NEW_MAIL) return undefined;
+  if (!account) return t("senderMissing");
   const foreign = draftFiles(item.id, mode).find(
     ({ recipient }) => recipient !== JSON.stringify(firstRecipient(draft)),
   );

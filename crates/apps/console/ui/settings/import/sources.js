@@ -106,8 +106,10 @@ function accountFields(kind, all) {
     return [field("account", t("missingChannels"), { options: [["", t("addChannels")], ...all.map(option)] })];
   if (kind === "SOURCE_KIND_SITEMAP") return [];
   const mailboxes = all.filter(isMailbox);
-  const options = mailboxes.map(option);
-  return options.length > 1 ? [field("account", t("mailbox"), { options, hint: t("mailboxHint") })] : [];
+  if (mailboxes.length < 2) return [];
+  /** @type {import("../../components/draft.js").Option[]} */
+  const options = [["", ""], ...mailboxes.map(option)];
+  return [field("account", t("mailbox"), { options, hint: t("mailboxHint"), attributes: { required: true } })];
 }
 
 /** Returns the first mailbox. Without one, the cluster adds the channel that "Connect email" will complete. */
@@ -156,7 +158,7 @@ export function SourceForm({ channels, aside, onStart }) {
   const choices = accountFields(kind, channels);
   const hasMailbox = channels.some((channel) => channel.email);
   const fields = [...sourceFields(kind, hasMailbox), ...choices];
-  const draft = useDraft(/** @type {Answers} */ ({ account: choices[0]?.options?.[0]?.[0] }), fields);
+  const draft = useDraft(/** @type {Answers} */ ({ account: "" }), fields);
   /** @param {migration.SourceKind} next */
   function choose(next) {
     // A token must not go to another product.
