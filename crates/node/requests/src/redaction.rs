@@ -3,7 +3,7 @@
 //! A copy rarely has the same bytes: a quote wraps the secret and adds `>`, a preview drops chat
 //! formatting, and HTML puts tags inside it. A secret therefore matches regardless of ASCII case,
 //! whitespace and such marks. A short one, such as `123`, would then be found everywhere, so it
-//! matches only as a whole word.
+//! matches only as a whole word. A long number matches whatever separates its digits.
 //!
 //! Invariant: a search takes linear time, and a secret is never printed.
 
@@ -17,37 +17,66 @@ pub const MARK_CHAR: char = '█';
 pub const SECRET_BYTES_MIN: usize = 3;
 /// A secret without spaces that has fewer bytes than this matches only as a whole word.
 const WORD_BYTES: usize = 8;
+/// A secret with at least this many digits is a number, such as that of a card or an account.
+const NUMBER_DIGITS_MIN: usize = 8;
 /// What quoting, chat formatting, tables and grouped digits put between a secret's characters.
 const FILLERS: &str = ">*_`~|-";
 /// A text from this size on may have been cut from a longer one. No excerpt is cut earlier.
 const CUT_BYTES_MIN: usize = 100;
 
+/// What may stand between the characters of a secret.
+#[derive(Clone)]
+enum Gaps {
+    /// Nothing that takes up room, and the secret must be a whole word.
+    None,
+    /// Whitespace and these characters.
+    Fillers(String),
+    /// Anything but letters and digits.
+    Separators,
+}
+
 #[derive(Clone)]
 struct Secret {
-    /// The characters that must match, in lowercase.
+    /// The characters that must match, after [`fold`].
     pattern: String,
-    /// The characters to skip besides whitespace, or `None` for a whole word.
-    fillers: Option<String>,
+    gaps: Gaps,
+}
+
+/// Returns the form in which a character is compared.
+fn fold(character: char) -> char {
+    match character {
+        '０'..='９' => char::from(b'0' + (u32::from(character) - u32::from('０')) as u8),
+        _ => character.to_ascii_lowercase(),
+    }
 }
 
 impl Secret {
-    fn new(given: &str) -> Option<Self> {
+    /// Returns the secret as it was given, with its punctuation.
+    fn literal(given: &str) -> Option<Self> {
         let given = text::trim(given);
         let visible = given.chars().filter(|character| !text::is_invisible(*character));
-        let mut pattern = String::from_iter(visible).to_ascii_lowercase();
-        let is_word = pattern.len() < WORD_BYTES && !given.contains(char::is_whitespace);
-        if !is_word && pattern.chars().all(|next| next.is_ascii_digit() || next == '-') {
-            pattern.retain(|character| character != '-');
-        }
-        let fillers = FILLERS.chars().filter(|filler| !pattern.contains(*filler));
-        let fillers = (!is_word).then(|| fillers.collect());
-        (pattern.len() >= SECRET_BYTES_MIN).then_some(Self { pattern, fillers })
+        let pattern = String::from_iter(visible.map(fold));
+        let gaps = if pattern.len() < WORD_BYTES && !given.contains(char::is_whitespace) {
+            Gaps::None
+        } else {
+            Gaps::Fillers(FILLERS.chars().filter(|filler| !pattern.contains(*filler)).collect())
+        };
+        (pattern.len() >= SECRET_BYTES_MIN).then_some(Self { pattern, gaps })
+    }
+
+    /// Returns only the letters and digits of a secret, if it is a number.
+    fn number(given: &str) -> Option<Self> {
+        let pattern =
+            String::from_iter(given.chars().map(fold).filter(|next| next.is_alphanumeric()));
+        let digits = pattern.bytes().filter(u8::is_ascii_digit).count();
+        (digits >= NUMBER_DIGITS_MIN).then_some(Self { pattern, gaps: Gaps::Separators })
     }
 
     fn skips(&self, character: char) -> bool {
-        match &self.fillers {
-            Some(fillers) => text::is_invisible(character) || fillers.contains(character),
-            None => text::is_ignorable(character),
+        match &self.gaps {
+            Gaps::None => text::is_ignorable(character),
+            Gaps::Fillers(fillers) => text::is_invisible(character) || fillers.contains(character),
+            Gaps::Separators => !character.is_alphanumeric() && character != MARK_CHAR,
         }
     }
 
@@ -63,7 +92,8 @@ impl Secret {
             |at: usize| continues(kept[..at].chars().next_back(), kept[at..].chars().next());
         let found = kept.match_indices(&self.pattern).map(|(at, found)| at..at + found.len());
         let mut found = Vec::from_iter(found.filter(|range| {
-            self.fillers.is_some() || !(splits_word(range.start) || splits_word(range.end))
+            !matches!(self.gaps, Gaps::None)
+                || !(splits_word(range.start) || splits_word(range.end))
         }));
         if may_be_cut {
             let rest = &kept[found.last().map_or(0, |last| last.end)..];
@@ -81,8 +111,9 @@ impl Secret {
         may_be_cut: bool,
     ) -> Vec<Range<usize>> {
         let kept = characters.filter(|(_, character)| !self.skips(*character));
-        let lowercase = kept.clone().map(|(_, character)| character.to_ascii_lowercase());
-        let mut matches = self.matches(&String::from_iter(lowercase), may_be_cut).into_iter();
+        let kept = kept.map(|(source, character)| (source, fold(character)));
+        let folded = String::from_iter(kept.clone().map(|(_, character)| character));
+        let mut matches = self.matches(&folded, may_be_cut).into_iter();
         let mut found = Vec::new();
         let mut next = matches.next();
         let mut offset = 0;
@@ -122,7 +153,13 @@ impl Secrets {
     /// Prepares texts for a search. One that spans an earlier redaction counts as its parts. What is
     /// shorter than [`SECRET_BYTES_MIN`] is left out.
     pub fn new(texts: &[String]) -> Self {
-        Self(texts.iter().flat_map(|text| text.split(MARK_CHAR)).filter_map(Secret::new).collect())
+        let parts = texts.iter().flat_map(|text| text.split(MARK_CHAR));
+        Self(
+            parts
+                .flat_map(|part| [Secret::literal(part), Secret::number(part)])
+                .flatten()
+                .collect(),
+        )
     }
 
     /// Returns true if there is nothing to search for.
@@ -195,11 +232,28 @@ mod tests {
 
     #[test]
     fn card_number_is_found_however_it_is_grouped_or_quoted() {
-        for copy in ["4111111111111234", "4111-1111-1111-1234", "4111 1111\n> 1111\u{a0}*1234"] {
-            for secret in ["4111 1111 1111 1234", "4111-1111-1111-1234"] {
+        let forms = [
+            "4111111111111234",
+            "4111-1111-1111-1234",
+            "4111.1111.1111.1234",
+            "4111/1111 – 1111,1234",
+            "４１１１　１１１１　１１１１　１２３４",
+            "4111 1111\n> 1111\u{a0}*1234",
+        ];
+        for copy in forms {
+            for secret in forms {
                 assert_eq!(masked(secret, &format!("Kärtchen {copy}.")), "Kärtchen ███.");
             }
         }
+    }
+
+    #[test]
+    fn number_can_have_letters_and_loses_the_marks_that_were_selected() {
+        assert_eq!(masked("DE89-3704-0044-05", "de89.3704.0044.05, 3704"), "███, 3704");
+        assert_eq!(
+            masked("!12345678?", "is !12345678? or 1234 and 5678"),
+            "is ███ or 1234 and 5678"
+        );
     }
 
     #[test]
