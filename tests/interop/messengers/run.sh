@@ -16,5 +16,6 @@ npm install --prefix "$work" --ignore-scripts --no-audit --no-fund --silent
 
 export ANTIPHON_ADDR="127.0.0.1:$port" ANTIPHON_TOKEN=dev
 "$antiphon" status --wait healthy --timeout 60s >/dev/null
-"$antiphon" routing apply --yes "$here/routing.toml" >/dev/null
+sample_agents=$("$antiphon" routing show 2>/dev/null | grep -c '^\[agent\.')
+"$antiphon" routing apply --yes --remove-agents "$sample_agents" "$here/routing.toml" >/dev/null
 node "$work/check.js" "$url" "$((port + 19))"

@@ -39,7 +39,8 @@ pub use keys::{AdminTokenArgs, JoinTokenArgs, RevokeTokenArgs, TokenArgs, TokenC
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
-    EvaluateArgs, IntentsArgs, IntentsCommand, RoutingCommand, RoutingConfigArgs, ShiftArgs,
+    EvaluateArgs, IntentsArgs, IntentsCommand, RemovalArgs, RoutingCommand, RoutingConfigArgs,
+    ShiftArgs,
 };
 pub use start::StartArgs;
 pub use supervisor::{

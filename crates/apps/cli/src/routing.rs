@@ -6,6 +6,7 @@
 
 mod diff;
 mod history;
+mod removals;
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ use client::{CallError, REQUEST_ID, reason_name};
 use platform::WallClock as _;
 use platform::real::SystemClock;
 
-use crate::args::{RoutingCommand, RoutingConfigArgs};
+use crate::args::{RemovalArgs, RoutingCommand, RoutingConfigArgs};
 
 pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -37,19 +38,26 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
         RoutingCommand::History { conn } => {
             history::history(&CliConnection::from_args(&conn)?).await
         }
-        RoutingCommand::Revert { to, expect, dry_run, yes, idempotency, conn } => {
+        RoutingCommand::Revert { to, expect, dry_run, yes, removals, idempotency, conn } => {
             let options = history::RevertOptions {
                 to,
                 expect,
                 dry_run,
                 yes,
+                removals,
                 request_id: idempotency.request_id,
             };
             history::revert(&CliConnection::from_args(&conn)?, options, terminal).await
         }
-        RoutingCommand::Apply { file, expect, dry_run, yes, idempotency, conn } => {
-            let options =
-                ApplyOptions { file, expect, dry_run, yes, request_id: idempotency.request_id };
+        RoutingCommand::Apply { file, expect, dry_run, yes, removals, idempotency, conn } => {
+            let options = ApplyOptions {
+                file,
+                expect,
+                dry_run,
+                yes,
+                removals,
+                request_id: idempotency.request_id,
+            };
             apply(&CliConnection::from_args(&conn)?, options, terminal).await
         }
     }
@@ -134,6 +142,7 @@ struct ApplyOptions {
     expect: Option<u64>,
     dry_run: bool,
     yes: bool,
+    removals: RemovalArgs,
     request_id: String,
 }
 
@@ -159,16 +168,30 @@ async fn apply(
         let question = format!("Apply these changes to version {expected_version}?");
         terminal.confirm(&question, options.yes)?;
     }
-    let request = api::ApplyRoutingConfigRequest {
+    if !options.dry_run {
+        let confirmed = options.removals.remove_agents;
+        removals::confirm_agents(&checked.removed_agents, confirmed, options.yes, terminal)?;
+    }
+
+    let mut request = api::ApplyRoutingConfigRequest {
         toml,
         expected_version,
         dry_run: options.dry_run,
-        requested_by: String::new(),
         request_id: options.request_id,
+        move_tickets: options.removals.move_tickets.into_iter().collect(),
         ..Default::default()
     };
-    let applied = operator.apply_routing_config(request).await;
-    let applied = applied.map_err(|error| update_error(error, expected_version))?;
+    let may_prompt = terminal.interactive && !options.yes;
+    let applied = loop {
+        let applied = operator.apply_routing_config(request.clone()).await;
+        let applied = applied.map_err(|error| update_error(error, expected_version))?;
+        let moves = removals::ask_successors(&applied.errors, may_prompt)?;
+        if moves.is_empty() {
+            break applied;
+        }
+        request.move_tickets.extend(moves);
+    };
+
     if conn.output == OutputFormat::Json {
         json::print("ApplyRoutingConfigResponse", &applied)?;
     }

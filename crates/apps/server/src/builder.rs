@@ -201,6 +201,7 @@ struct NodeServices {
     scoped_client: Arc<ScopedClient>,
     control_sync: ControlSync,
     site_uses: service_kit::SiteUses,
+    queue_tickets: control_plane::QueueTicketsSlot,
 }
 
 /// Dependencies that the enclosing process supplies to a node.
@@ -276,12 +277,14 @@ fn services(
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
     let site_uses = service_kit::SiteUses::default();
     let accepted_losses = AcceptedLosses::default();
+    let queue_tickets = control_plane::QueueTicketsSlot::default();
     let handler = ControlHandler {
         accepted_losses: accepted_losses.clone(),
         proposer: proposer.clone(),
         cells: cells.clone(),
         forwarder: forwarder.clone(),
         site_uses: crate::leaving::site_uses(site_uses.clone()),
+        queue_tickets: queue_tickets.clone(),
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
@@ -327,6 +330,7 @@ fn services(
         scoped_client,
         control_sync,
         site_uses,
+        queue_tickets,
     })
 }
 
@@ -728,6 +732,7 @@ pub(crate) async fn build_node(
         &deps,
     )
     .await?;
+    inner.queue_tickets.set(Arc::downgrade(&features.tickets.queues)).ok();
     let clients =
         serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();

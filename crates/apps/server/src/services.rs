@@ -8,7 +8,7 @@ use bootstrap::NodeError;
 use cells::CellHost;
 use cluster_keys::KeyHost as _;
 use control_state::RoutingConfigWatch;
-use ports::{AuditLog, Authenticator, ConversationPrivacy};
+use ports::{AuditLog, Authenticator};
 use requests::methods::MethodTable;
 use service_kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, Store};
 use web_console::{Console, LocalNode};
@@ -27,7 +27,7 @@ pub(crate) struct Services {
     pub(crate) store: Store,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
-    pub(crate) privacy: Arc<dyn ConversationPrivacy>,
+    pub(crate) tickets: tickets::Ports,
     files: Arc<dyn ports::FileDescriptions>,
     pub(crate) addresses: addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
@@ -100,7 +100,7 @@ pub(crate) async fn start(
     let sip = context.config.borrow().listen.sip();
     hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
     voice::register(context, &mut registry);
-    let privacy = tickets::register(context, &mut registry, staff.clone());
+    let tickets = tickets::register(context, &mut registry, staff.clone());
     knowledge::register(context, &mut registry, staff.clone());
     bots::register(context, &mut registry, audit.clone());
     assist::register(context, &mut registry);
@@ -126,7 +126,7 @@ pub(crate) async fn start(
         store: context.store.clone(),
         authenticator,
         audit,
-        privacy,
+        tickets,
         files,
         addresses,
         console,
@@ -150,7 +150,7 @@ pub(crate) fn connect(
         Arc::new(CellDispatcher { store: services.store.clone(), methods: methods.clone() });
     cells.set_services(&for_cells);
     cells.set_audit_log(&services.audit);
-    cells.set_privacy(&services.privacy);
+    cells.set_privacy(&services.tickets.privacy);
     cells.set_files(&services.files);
     [for_services, for_cells]
 }

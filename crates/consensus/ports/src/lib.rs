@@ -16,6 +16,7 @@ mod forward;
 mod group;
 mod hook;
 mod problems;
+mod queue_tickets;
 mod record_store;
 mod scope;
 mod security;
@@ -37,6 +38,7 @@ pub use group::{
 };
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};
+pub use queue_tickets::QueueTickets;
 pub use record_store::{RecordReplica, RecordStore, read_records};
 pub use scope::{LeaderReads, ReadMode, Scope, catch_up};
 pub use security::{

@@ -94,6 +94,25 @@ impl ControlState {
         errors
     }
 
+    /// Returns the reasons why a leader does not propose `config`. Replicas check only the
+    /// [`Self::replacement_errors`], because earlier logs have entries that break the other rule.
+    pub fn proposal_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
+        let mut errors = self.replacement_errors(config);
+
+        let active = self.routing_configs.last();
+        for site in active.into_iter().flat_map(|stored| stored.config.sites.keys()) {
+            let nodes = self.member_nodes().filter(|(_, node)| node.site == *site).count();
+            if nodes > 0 && !config.sites.contains_key(site) {
+                errors.push(RoutingValidationError {
+                    suggestion: None,
+                    path: RoutingKeyPath::keys(["site", site.as_str()]),
+                    problem: ValidationProblem::SiteHasNodes { site: site.to_string(), nodes },
+                });
+            }
+        }
+        errors
+    }
+
     /// Returns the residency restrictions in `config` that the current placement violates, each
     /// with a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not
     /// block unrelated changes.

@@ -331,3 +331,20 @@ fn private_queue_can_be_removed_only_after_it_is_made_public() {
     bench.submit(apply("p3", 1, with_hr(false))).unwrap();
     bench.submit(apply("p4", 2, small_config())).unwrap();
 }
+
+#[test]
+fn site_with_a_node_cannot_leave_the_configuration() {
+    let with_sites = |ids: &[&str]| {
+        let mut config = small_config();
+        let section = config.sites.values().next().unwrap().clone();
+        config.sites = ids.iter().map(|id| (id.parse().unwrap(), section.clone())).collect();
+        config
+    };
+    let mut bench = ControlFixture::with_three_sites();
+    bench.submit(apply("p1", 0, with_sites(&["fra", "iad", "sha", "planned"]))).unwrap();
+
+    assert_eq!(bench.control.state().proposal_errors(&with_sites(&["fra", "iad", "sha"])), []);
+    let errors = bench.control.state().proposal_errors(&with_sites(&["fra", "sha"]));
+    let problem = crate::ValidationProblem::SiteHasNodes { site: "iad".to_owned(), nodes: 1 };
+    assert_eq!(Vec::from_iter(errors.into_iter().map(|error| error.problem)), [problem]);
+}

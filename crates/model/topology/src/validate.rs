@@ -146,6 +146,16 @@ pub enum ValidationProblem {
         /// The ID of the queue.
         queue: String,
     },
+    /// The configuration has lost a site that still has nodes.
+    #[error(
+        "site {site} still has {nodes} node(s); keep its section, or run `antiphon site retire {site}`"
+    )]
+    SiteHasNodes {
+        /// The ID of the site.
+        site: String,
+        /// The number of its nodes.
+        nodes: usize,
+    },
     /// The configuration defines a site by its former ID.
     #[error("site {site} was renamed to {to}; use the new ID")]
     SiteRenamed {

@@ -136,7 +136,7 @@ impl cell_handlers::CellLocator for ControlShardMap {
     }
 
     fn placement_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
-        self.control.latest().replacement_errors(config)
+        self.control.latest().proposal_errors(config)
     }
 
     fn cell_for_agent(&self, agent: &str) -> CellId {

@@ -18,9 +18,7 @@ pub(super) fn parse_with_placement(
     text: &str,
     state: &ControlState,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
-    engine_requests::config_diff::parse_with_placement(text, |config| {
-        state.replacement_errors(config)
-    })
+    engine_requests::config_diff::parse_with_placement(text, |config| state.proposal_errors(config))
 }
 
 /// Returns the text that was applied as a version. A version without a text is rendered.

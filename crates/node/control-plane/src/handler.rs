@@ -47,6 +47,8 @@ pub struct ControlHandler {
     pub site_uses: crate::SiteUses,
     /// Tells the reconciler whose files an operator has given up.
     pub accepted_losses: crate::AcceptedLosses,
+    /// Knows the tickets of a queue that is being removed.
+    pub queue_tickets: crate::QueueTicketsSlot,
 }
 
 /// Checks that `text` is a valid routing configuration, or returns one line per problem.
@@ -306,6 +308,9 @@ impl ControlHandler {
             super::rename::prepare(self.proposer.state().latest(), &request, call)?;
         let current = state.routing_configs.last().cloned();
         let version = current.as_ref().map_or(0, |stored| stored.version.0);
+        // A stale request is refused below, or is a retry that gets its first result.
+        let is_stale = !request.dry_run && request.expected_version < version;
+        let replaced = current.clone().filter(|_| !is_stale);
         let text = source.clone();
         // A large configuration takes too long to parse on a thread that serves messages.
         let parsed = self.proposer.compute().run(move || {
@@ -314,17 +319,20 @@ impl ControlHandler {
                 (config, changes)
             })
         });
+        let invalid = |errors| ApplyRoutingConfigResponse { version, errors, ..Default::default() };
         let (config, changes) = match parsed.await {
             Ok(parsed) => parsed,
-            Err(errors) => {
-                return Ok(ApplyRoutingConfigResponse {
-                    version,
-                    errors,
-                    ..ApplyRoutingConfigResponse::default()
-                });
-            }
+            Err(errors) => return Ok(invalid(errors)),
         };
         self.authorize_edit(&config, call)?;
+
+        if let Some(replaced) = replaced {
+            let errors = self.provide_for_tickets(&replaced.config, &config, &request).await?;
+            if !errors.is_empty() {
+                return Ok(invalid(errors));
+            }
+        }
+
         if request.dry_run {
             return Ok(ApplyRoutingConfigResponse {
                 version,

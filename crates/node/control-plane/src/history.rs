@@ -63,6 +63,7 @@ impl ControlHandler {
             expected_version: request.expected_version,
             dry_run: false,
             requested_by: request.requested_by,
+            move_tickets: request.move_tickets,
             ..Default::default()
         };
         let applied = self.apply_routing_config(apply, call).await?;

@@ -169,7 +169,9 @@ pub fn may_see(
                 _ if request.is_for_supervisors || is_hidden(queue) => false,
                 AgentVisibility::Own => request.account.is_empty(),
                 AgentVisibility::All => true,
-                AgentVisibility::Queues => is_open_to(config, queue, restricted, caller),
+                // A problem belongs to no account and to no queue.
+                AgentVisibility::Queues if queue.is_empty() => request.account.is_empty(),
+                AgentVisibility::Queues => is_open_to(config, queue, caller),
             };
             is_resident && !is_hidden(request.queue) && (request.is_involved || is_shared())
         }
@@ -201,28 +203,16 @@ pub fn is_subject_to_privacy(config: &RoutingConfig, caller: &Principal) -> bool
     !sees_everything(caller) && private.any(|queue| !is_member(config, queue, caller))
 }
 
-/// Returns true if an agent browses a queue. A queue that lists its members is open to exactly those.
-/// Any other is open to the agents who belong to it, or to all if no agent who may serve the account
-/// does. Its requests would otherwise be in no agent's view.
-fn is_open_to(
-    config: &RoutingConfig,
-    queue: &str,
-    residency: Option<&Residency>,
-    caller: &Principal,
-) -> bool {
-    // The configuration cannot lose a private queue.
+/// Returns true if an agent browses a queue. A queue that lists its members is open to exactly those,
+/// and any other to the agents who belong to it. A removed queue is open to no one.
+fn is_open_to(config: &RoutingConfig, queue: &str, caller: &Principal) -> bool {
     let Some(queue) = queue_config(config, queue) else {
-        return true;
+        return false;
     };
     if queue.staff.is_restricted() {
         return is_member(config, queue, caller);
     }
-    let serves = |colleague: &AgentProfile| {
-        residency.is_none_or(|residency| residency.allows(&colleague.site))
-            && is_eligible_in_time(colleague, queue)
-    };
     agent_profile(config, &caller.agent).is_some_and(|agent| is_eligible_in_time(agent, queue))
-        || !config.agents.values().any(serves)
 }
 
 /// Returns true if an agent is a member of a queue, and gets its work without late overflow.

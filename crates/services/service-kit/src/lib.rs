@@ -157,7 +157,7 @@ pub use paging::{
 pub use password_history::PasswordHistory;
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
-pub use ports::{ConversationPrivacy, Dispatcher, ProblemSource, Quota};
+pub use ports::{ConversationPrivacy, Dispatcher, ProblemSource, QueueTickets, Quota};
 pub use private_hosts::{address_refusal, authorize_private_host};
 pub use proto_api::rpc::Rememberable;
 pub use purge::{LocalCopies, Purges};

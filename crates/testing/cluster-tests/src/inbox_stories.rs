@@ -7,6 +7,7 @@ mod closing;
 mod forgery;
 mod owners;
 mod private_queue;
+mod removed_queue;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -102,6 +102,9 @@ impl Edge {
                 config_diff::summarize_edit(current.as_ref(), versioned, text_differs);
             (checked.differences, checked.differences_omitted) =
                 config_diff::list_differences(current.as_ref(), versioned);
+            let agents = current.iter().flat_map(|current| current.agents.keys());
+            let removed = agents.filter(|id| !versioned.agents.contains_key(*id));
+            checked.removed_agents = removed.map(ToString::to_string).collect();
         }
         checked
     }

@@ -65,6 +65,8 @@ pub enum RoutingCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
+        removals: RemovalArgs,
+        #[command(flatten)]
         idempotency: IdempotencyArgs,
         #[command(flatten)]
         conn: ConnectionArgs,
@@ -84,6 +86,8 @@ pub enum RoutingCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
+        removals: RemovalArgs,
+        #[command(flatten)]
         idempotency: IdempotencyArgs,
         #[command(flatten)]
         conn: ConnectionArgs,
@@ -95,6 +99,21 @@ pub enum RoutingCommand {
     /// Replays a past period through the real ACD with the same customers, agents, accept delays
     /// and handle times. Reads a node's Raft log and journal, or a backup, and changes nothing.
     Whatif(Box<WhatifArgs>),
+}
+
+#[derive(Debug, Args)]
+pub struct RemovalArgs {
+    /// Move the unresolved tickets of a removed queue to another queue. Can be repeated.
+    #[arg(long, value_name = "QUEUE=SUCCESSOR", value_parser = parse_move)]
+    pub move_tickets: Vec<(String, String)>,
+    /// Confirm that the change removes this many agents. `--yes` alone removes none.
+    #[arg(long, value_name = "COUNT")]
+    pub remove_agents: Option<usize>,
+}
+
+fn parse_move(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').map(|(from, to)| (from.to_owned(), to.to_owned()));
+    pair.ok_or("expected two queues, such as billing=support")
 }
 
 #[derive(Debug, Args)]

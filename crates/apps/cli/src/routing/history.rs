@@ -14,9 +14,10 @@ use cli_core::terminal::Terminal;
 use client::api;
 
 use super::{
-    diff, format_validation_error, not_adopted_error, print_changes, update_error,
+    diff, format_validation_error, not_adopted_error, print_changes, removals, update_error,
     version_not_found,
 };
+use crate::args::RemovalArgs;
 
 /// Lists the retained versions, newest first.
 pub async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
@@ -61,6 +62,7 @@ pub struct RevertOptions {
     pub expect: Option<u64>,
     pub dry_run: bool,
     pub yes: bool,
+    pub removals: RemovalArgs,
     pub request_id: String,
 }
 
@@ -94,14 +96,26 @@ pub async fn revert(
     }
     let question = format!("Replace version {expected} with the content of version {to}?");
     terminal.confirm(&question, options.yes)?;
-    let request = api::RevertRoutingConfigRequest {
+    let confirmed = options.removals.remove_agents;
+    removals::confirm_agents(&checked.removed_agents, confirmed, options.yes, terminal)?;
+
+    let mut request = api::RevertRoutingConfigRequest {
         to_version: to,
         expected_version: expected,
         requested_by: String::new(),
         request_id: options.request_id,
+        move_tickets: options.removals.move_tickets.into_iter().collect(),
     };
-    let reverted = operator.revert_routing_config(request).await;
-    let reverted = reverted.map_err(|error| update_error(error, expected))?;
+    let may_prompt = terminal.interactive && !options.yes;
+    let reverted = loop {
+        let reverted = operator.revert_routing_config(request.clone()).await;
+        let reverted = reverted.map_err(|error| update_error(error, expected))?;
+        let moves = removals::ask_successors(&reverted.errors, may_prompt)?;
+        if moves.is_empty() {
+            break reverted;
+        }
+        request.move_tickets.extend(moves);
+    };
     print_revert_result(conn, to, &reverted)
 }
 

@@ -26,6 +26,7 @@ pub(super) fn describe(problem: &ValidationProblem) -> Vec<(&'static str, String
         P::TimerOrder { earlier, .. } => ("timerOrder", vec![("earlier", (*earlier).to_owned())]),
         P::TextLength { bytes, most, .. } if bytes > most => ("tooLong", Vec::new()),
         P::PrivateQueueRemoved { .. } => ("privateQueue", Vec::new()),
+        P::SiteHasNodes { .. } => ("siteHasNodes", Vec::new()),
         P::NoCatchAll { .. } => ("noCatchAll", Vec::new()),
         P::NoEligibleAgent { .. } => ("noEligibleAgent", Vec::new()),
         P::ChannelBeyondCapacity { .. } | P::CapacityTooSmall { .. } => ("noCapacity", Vec::new()),

@@ -27,7 +27,7 @@ use crate::indexes::{Demand, Failure, Indexer, blocking};
 use crate::model::View;
 
 /// Changing this rebuilds every directory. It must change with the terms of any source's documents.
-const FORMAT: u32 = 4;
+const FORMAT: u32 = 5;
 /// The number of records after which an update commits and ends. They take about a second.
 const BATCH_RECORDS: usize = 4_096;
 /// The number of IDs that one update checks against the store.

@@ -10,6 +10,7 @@ mod rules;
 mod settings;
 mod targets;
 mod ticket;
+mod timeline;
 pub mod transcript;
 mod variables;
 
@@ -18,6 +19,7 @@ pub use recipients::Correspondents;
 pub use settings::TIER_MAX;
 pub use targets::Targets;
 pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
+pub use timeline::in_order_of_time;
 pub use variables::{RULE_VARIABLES, fill_variables, signing_name};
 
 service_kit::include_messages!("antiphon.tickets");

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a reply never goes by default to a mailbox's own address, to an address that only a
 //! mail with a warning names, or to a third party that staff have consulted without the customer.
+//! After a merge, it goes to no one from another thread than that of the newest question.
 
 use std::collections::BTreeSet;
 
@@ -60,15 +61,6 @@ impl<'a> Mail<'a> {
         addresses
     }
 
-    /// Returns true if a merge has put this mail after a question from another thread, although
-    /// it is no newer question.
-    fn yields_to(&self, question: &Self) -> bool {
-        let origin = &self.entry.copied_from;
-        let is_merged_in = !origin.is_empty() && *origin != question.entry.copied_from;
-        let is_newer_question = self.is_inbound && self.entry.wall_ms >= question.entry.wall_ms;
-        question.is_inbound && is_merged_in && !is_newer_question
-    }
-
     /// Returns the main recipients and the copies of a reply to all.
     fn answer(&self, customer: &'a str, is_own: impl Fn(&str) -> bool) -> [Vec<&'a str>; 2] {
         let mut to = self.recipients();
@@ -98,7 +90,9 @@ impl Correspondents<'_> {
     fn answered<'m, 'e>(&self, mails: &'m [Mail<'e>]) -> Option<&'m Mail<'e>> {
         let mut known = BTreeSet::from([self.customer]);
         let mut consulted = BTreeSet::new();
-        let mut latest: Option<&'m Mail<'e>> = None;
+        let mut latest = None;
+        // The ticket from which the thread has come, or an empty string for this one.
+        let mut origin = "";
         for mail in mails.iter().filter(|mail| mail.entry.public) {
             let has_customer = mail.headers.includes(self.customer);
             let is_aside = if mail.is_inbound {
@@ -112,17 +106,29 @@ impl Correspondents<'_> {
                 continue;
             }
             known.extend(mail.addresses());
+
+            // A question from another thread starts afresh, even if its own addresses are not trusted.
+            // An answer in another thread changes nothing.
+            let copied_from = mail.entry.copied_from.as_str();
+            if copied_from != origin {
+                if mail.is_inbound && !mail.headers.is_doubtful() {
+                    latest = None;
+                } else if mail.is_inbound || !copied_from.is_empty() {
+                    continue;
+                }
+                origin = copied_from;
+            }
+
             // A mail that was split off can be a third party's.
-            let is_foreign = !mail.entry.copied_from.is_empty() && !has_customer;
-            let yields = latest.is_some_and(|question| mail.yields_to(question));
-            if mail.headers.is_trusted() && !is_foreign && !yields {
+            let is_foreign = !copied_from.is_empty() && !has_customer;
+            if mail.headers.is_trusted() && !is_foreign {
                 latest = Some(mail);
             }
         }
         latest
     }
 
-    /// Proposes the recipients of a reply to all. `entries` end with the latest, and `is_own`
+    /// Proposes the recipients of a reply to all. `entries` are in order of time, and `is_own`
     /// recognizes the addresses of the mailbox.
     pub fn propose<'e>(
         &self,

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use proto_api::v1::{Principal, Refusal};
-use service_kit::{Entity as _, Order, Scan, Snapshot};
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::visibility::is_listed_in;
+use service_kit::{AgentVisibility, Entity as _, Order, Scan, Snapshot};
 
 use crate::entities::{Dimension, TIME_MAX};
 use crate::model::{ACTIVE, Policy};
@@ -86,6 +87,69 @@ fn site_of<'a>(policy: &'a Policy, audience: &'a Audience) -> &'a str {
     }
 }
 
+/// Returns the parts that a request selects and that its caller may see.
+fn selected<'a>(
+    parts: &'a [BacklogPart],
+    policy: &'a Policy,
+    caller: &'a Principal,
+    request: &'a GetTicketBacklogRequest,
+) -> impl Iterator<Item = (&'a Audience, &'a TicketBacklog)> {
+    let all = parts.iter().filter_map(|part| part.audience.as_ref().zip(part.backlog.as_ref()));
+    all.filter(|(audience, _)| {
+        (request.queue.is_empty() || request.queue == audience.queue)
+            && (request.site.is_empty() || request.site == site_of(policy, audience))
+            && policy.admits(caller, audience)
+    })
+}
+
+/// Returns true if an agent sees an audience's unassigned tickets, or they are meant for supervisors.
+fn is_attended(policy: &Policy, audience: &Audience) -> bool {
+    let Some(config) = policy.routing.as_deref() else { return true };
+    // Agents who browse nothing still get the work of their queues.
+    let setting = match policy.agent_visibility() {
+        AgentVisibility::Own => AgentVisibility::Queues,
+        setting => setting,
+    };
+    let is_shown_to = |agent: String| {
+        let agent = Principal { role: Role::Agent.into(), agent, ..Principal::default() };
+        policy.admits_under(setting, &agent, audience)
+    };
+    let has_member = || {
+        let mut staff = policy.staff.list().into_iter().flatten().map(|user| user.principal());
+        staff.any(|user| {
+            is_listed_in(config, &audience.queue, &user) && policy.admits(&user, audience)
+        })
+    };
+
+    audience.for_supervisors
+        || audience.account.is_empty()
+        || config.agents.keys().map(ToString::to_string).any(is_shown_to)
+        || has_member()
+}
+
+/// Returns the parts with unassigned tickets that no agent sees.
+pub fn unattended(parts: &[BacklogPart], policy: &Policy) -> Vec<BacklogPart> {
+    let is_unattended = |part: &&BacklogPart| {
+        part.backlog.as_ref().is_some_and(|figures| figures.unassigned > 0)
+            && part.audience.as_ref().is_some_and(|audience| !is_attended(policy, audience))
+    };
+    parts.iter().filter(is_unattended).cloned().collect()
+}
+
+/// Counts the unassigned tickets by queue, in the parts that a request selects and its caller may see.
+pub fn unassigned_by_queue(
+    parts: &[BacklogPart],
+    policy: &Policy,
+    caller: &Principal,
+    request: &GetTicketBacklogRequest,
+) -> BTreeMap<String, u32> {
+    let mut counts = BTreeMap::new();
+    for (audience, figures) in selected(parts, policy, caller, request) {
+        *counts.entry(audience.queue.clone()).or_default() += figures.unassigned;
+    }
+    counts
+}
+
 /// Adds up the parts that a request selects and that its caller may see.
 pub fn total(
     parts: &[BacklogPart],
@@ -94,14 +158,8 @@ pub fn total(
     request: &GetTicketBacklogRequest,
 ) -> TicketBacklog {
     let mut sum = TicketBacklog::default();
-    for part in parts {
-        if let (Some(audience), Some(figures)) = (&part.audience, &part.backlog)
-            && (request.queue.is_empty() || request.queue == audience.queue)
-            && (request.site.is_empty() || request.site == site_of(policy, audience))
-            && policy.admits(caller, audience)
-        {
-            add(&mut sum, figures);
-        }
+    for (_, figures) in selected(parts, policy, caller, request) {
+        add(&mut sum, figures);
     }
     sum
 }

@@ -134,9 +134,9 @@ impl MailThread {
         }
         if is_public {
             self.references = parts.answer_references();
-            // The customer's next mail has this subject.
+            // The customer's next mail has this subject. After a redaction, it may repeat the secret.
             let is_shared = is_customer || (is_trusted && headers.includes(customer));
-            if is_shared && !is_blank(bare_subject(&headers.subject)) {
+            if is_shared && !self.is_redacted && !is_blank(bare_subject(&headers.subject)) {
                 self.subject = one_line(&headers.subject, SUBJECT_BYTES_MAX);
             }
         }
@@ -202,7 +202,7 @@ impl MailThread {
         }
     }
 
-    /// Takes over the recipients and the subject of a mail by staff.
+    /// Takes over the recipients, the subject and the references of a mail by staff.
     pub fn remember(&mut self, customer: &str, mail: &ComposedMail) {
         let is_other = |address: &&String| *address != customer;
         let list = if mail.is_private { &mut self.third_parties } else { &mut self.participants };
@@ -214,6 +214,7 @@ impl MailThread {
         }
         if !mail.is_private && mail.headers.includes(customer) {
             self.subject.clone_from(&mail.headers.subject);
+            self.references.clone_from(&mail.outbox.references);
         }
     }
 }

@@ -1,11 +1,13 @@
 //! The stored rules and macros, and when a time rule is due.
 
 use opening_hours::BusinessTime;
-use service_kit::{Company, MINUTE_MS, queue_hours};
+use proto_api::v1::Refusal;
+use service_kit::{Company, Entity as _, MINUTE_MS, Order, Scan, Snapshot, queue_hours};
 
 use crate::conditions::{Facts, RuleEvent};
-use crate::model::Policy;
-use crate::stored::{MacrosRecord, RuleRuns, RuleState, RulesRecord};
+use crate::entities::Dimension;
+use crate::model::{ACTIVE, Policy};
+use crate::stored::{MacrosRecord, RuleRuns, RuleState, RulesRecord, TicketRecord};
 use crate::v1::{ConditionField, Macro, Rule, RuleTrigger, Ticket};
 
 /// The ID of the record with the rules, and of that with the macros.
@@ -108,4 +110,28 @@ impl RuleState {
         let timed = rules.iter().filter(|rule| rule.trigger().is_timed());
         timed.filter_map(|rule| self.due_ms(policy, ticket, rule)).min().unwrap_or(0)
     }
+}
+
+/// Counts the active tickets of a cell on which one of the time rules would run now.
+pub fn count_overdue(records: &Snapshot, policy: &Policy, rules: &[Rule]) -> Result<u32, Refusal> {
+    let is_overdue = |record: &TicketRecord| {
+        let state = record.rule_state.as_ref();
+        let due_ms = state.map_or(0, |state| state.next_due_ms(policy, record.ticket(), rules));
+        (1..=policy.now_ms).contains(&due_ms)
+    };
+
+    let mut count = 0;
+    for status in ACTIVE {
+        let prefix = Dimension::Oldest.status_prefix(status);
+        let mut scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+        loop {
+            let page = records.scan::<TicketRecord>(scan.clone())?;
+            count += page.items.iter().filter(|found| is_overdue(&found.value)).count() as u32;
+            if page.next_cursor.is_empty() {
+                break;
+            }
+            scan.cursor = page.next_cursor;
+        }
+    }
+    Ok(count)
 }

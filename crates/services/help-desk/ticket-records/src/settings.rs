@@ -3,8 +3,9 @@
 use proto_api::v1::Priority;
 use requests::visibility::{TICKET_SETTINGS, TICKET_SETTINGS_ID};
 
+use crate::model::Policy;
 use crate::stored::SettingsRecord;
-use crate::v1::{self, TicketConditions, TicketSettings};
+use crate::v1::{self, Ticket, TicketConditions, TicketSettings};
 
 /// The ID of the record with the settings.
 pub const SETTINGS_ID: &str = TICKET_SETTINGS_ID;
@@ -17,11 +18,32 @@ impl service_kit::Settings for SettingsRecord {
     }
 
     fn defaults() -> Self {
-        Self { settings: Some(defaults()) }
+        Self { settings: Some(defaults()), ..Self::default() }
     }
 }
 
 service_kit::record_kind!(SettingsRecord);
+
+impl Policy {
+    /// Returns the queue to which an active ticket must move, because its own was removed.
+    pub fn successor_for(&self, ticket: &Ticket) -> Option<String> {
+        let mut queue = &ticket.queue;
+        if !ticket.is_active() || queue.is_empty() || self.queue(queue).is_some() {
+            return None;
+        }
+
+        // The successor can have been removed since.
+        let stored = self.control.get::<SettingsRecord>(SETTINGS_ID).ok()??;
+        let successors = &stored.value.queue_successors;
+        for _ in 0..successors.len() {
+            queue = successors.get(queue)?;
+            if self.queue(queue).is_some() {
+                return Some(queue.clone());
+            }
+        }
+        None
+    }
+}
 
 /// Returns the settings that apply until some are stored.
 pub fn defaults() -> TicketSettings {

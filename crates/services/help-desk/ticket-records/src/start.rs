@@ -6,7 +6,7 @@ use text::is_blank;
 
 use crate::check::SUBJECT_BYTES_MAX;
 use crate::model::{Policy, one_line};
-use crate::stored::{EntryRecord, MailParts, RoutingState, TicketRecord};
+use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, TicketRecord};
 use crate::v1::{MailHeaders, Mailbox, SenderWarning, Ticket};
 
 /// The subject of a ticket until its customer has written.
@@ -57,6 +57,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
         shows_customer: source.shows_customer,
         staff_creator: source.staff_creator.clone(),
         taken_by: source.taken_by.clone(),
+        mail: Some(MailThread { is_redacted: source.mail().is_redacted, ..MailThread::default() }),
         ..TicketRecord::default()
     }
 }

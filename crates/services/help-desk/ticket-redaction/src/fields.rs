@@ -11,6 +11,7 @@ use crate::html;
 /// Returns true for an internal note. A forwarded mail and a canceled reply are not public either.
 pub(crate) fn is_note(entry: &TicketEntry) -> bool {
     let is_message = entry.public
+        || entry.public_elsewhere
         || entry.mail.is_some()
         || entry.delivery.is_some()
         || entry.conversation_sequence != 0;
@@ -105,6 +106,10 @@ pub(crate) fn redact_entry(content: &mut EntryRecord, redaction: &Redaction) {
 
 /// Redacts a ticket's own record.
 pub(crate) fn redact_ticket(record: &mut TicketRecord, redaction: &Redaction) {
+    if !redaction.secrets.is_empty() || !redaction.removed_files.is_empty() {
+        record.mail.get_or_insert_default().is_redacted = true;
+    }
+
     let thread = record.mail.iter_mut().map(|thread| &mut thread.subject);
     let inverse = record.status_undo.as_mut().and_then(|undo| undo.inverse.as_mut());
     let undone = inverse.into_iter();

@@ -11,7 +11,7 @@ use service_kit::{
     require, truncate,
 };
 use text::is_blank;
-use ticket_model::Correspondents;
+use ticket_model::{Correspondents, in_order_of_time};
 use ticket_records::entities::newest_entries;
 use ticket_records::mail::{ComposedMail, prefixed};
 use ticket_records::model::{Policy, user_of};
@@ -31,7 +31,7 @@ use crate::writes::Changed;
 use crate::{Service, Shared};
 
 /// The number of a ticket's latest entries among which a reply looks for a mail to quote.
-const QUOTABLE_ENTRIES: u32 = 50;
+pub(crate) const QUOTABLE_ENTRIES: u32 = 50;
 const BODY_NAME: &str = "message.html";
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
@@ -40,16 +40,23 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::GetTicketMailRequest => get_mail(service, request, call).await,
 });
 
+/// Returns true if answering a mail continues another thread than the ticket's own: one with third
+/// parties, or one that a merge has brought.
+fn is_of_other_thread(earlier: &EntryRecord) -> bool {
+    let entry = earlier.entry();
+    let is_question = entry.actor_kind() == v1::ActorKind::Customer && !entry.is_doubtful();
+    !entry.public || (is_question && !entry.copied_from.is_empty())
+}
+
 /// Returns the subject of a mail that answers or forwards `earlier`.
 fn subject_of(record: &TicketRecord, mail: &NewMail, earlier: Option<&EntryRecord>) -> String {
     let ticket = record.ticket();
     let headers = earlier.and_then(|earlier| earlier.entry().mail.as_ref());
     let quoted = headers.map(|headers| &headers.subject).filter(|subject| !is_blank(subject));
-    let is_private = earlier.is_some_and(|earlier| !earlier.entry().public);
     match quoted {
         _ if !mail.subject.is_empty() => mail.subject.clone(),
         _ if mail.forward_sequence != 0 => prefixed("Fwd", quoted.unwrap_or(&ticket.subject)),
-        Some(subject) if is_private => prefixed("Re", subject),
+        Some(subject) if earlier.is_some_and(is_of_other_thread) => prefixed("Re", subject),
         _ => record.mail().reply_subject(&ticket.subject),
     }
 }
@@ -60,9 +67,6 @@ fn quote(comment: &mut Comment, mail: &mut ComposedMail, earlier: &EntryRecord) 
     let parts = earlier.mail.clone().unwrap_or_default();
     if parts.html_file_id.is_empty() {
         mail.outbox.quoted_text.clone_from(&earlier.entry().text);
-    }
-    if mail.is_private && !is_forward {
-        mail.outbox.references = parts.answer_references();
     }
     mail.outbox.quoted_html_file_id = parts.html_file_id;
     let mut files = earlier.entry().attachments.clone();
@@ -89,14 +93,14 @@ fn propose<'a>(
 
 impl Edit<'_> {
     /// Addresses a reply that was written in a mail's conversation. `earlier` has the stored entries,
-    /// the latest first. Returns `None` if no one but the customer is proposed.
+    /// oldest first. Returns `None` if no one but the customer is proposed.
     pub(crate) fn address_reply(&self, earlier: &[EntryRecord]) -> Option<ComposedMail> {
         let ticket = &self.ticket;
         if ticket.channel() != TicketChannel::Email {
             return None;
         }
         let own = self.policy.channels.as_ref()?.own_addresses();
-        let entries = Vec::from_iter(earlier.iter().rev().chain(&self.entries));
+        let entries = Vec::from_iter(earlier.iter().chain(&self.entries));
         let entries = entries.into_iter().map(EntryRecord::entry);
         let v1::ProposedRecipients { to, cc, .. } =
             propose(&self.mail, &ticket.customer, entries, &own);
@@ -178,24 +182,39 @@ impl Service {
         let own = self.own_addresses()?;
         let is_forward = mail.forward_sequence != 0;
         let mut recipients = mail.recipients(&own)?;
-        let mut latest = self.latest_entries(record).await?;
-        let is_later = |content: &&EntryRecord| {
-            mail.answered_sequence != 0 && content.entry().sequence > mail.answered_sequence
+        let mut latest = self.latest_entries(record, QUOTABLE_ENTRIES).await?;
+        // A redaction of 0.3.0 has marked only its entries.
+        let is_redacted =
+            thread.is_redacted || latest.iter().any(|content| content.entry().redactions > 0);
+
+        let is_answered = |content: &EntryRecord| {
+            mail.answered_sequence == 0 || content.entry().sequence <= mail.answered_sequence
         };
-        let later_count = latest.iter().take_while(is_later).count();
         if recipients.to.is_empty() {
             require(!is_forward, "mail.to", "is required to forward a mail")?;
-            let proposed = self.default_recipients(record, &latest, later_count)?;
+            let proposed = self.default_recipients(record, &latest, is_answered)?;
             recipients.default_to(proposed.to, proposed.cc);
         }
-        latest.drain(..later_count);
+        latest.retain(is_answered);
+
         let is_private = is_forward || thread.is_private(&ticket.customer, &recipients);
         let earlier = if is_forward {
             Some(self.forwarded(record, mail.forward_sequence).await?)
         } else {
-            quoted_mail(latest.into_iter(), &ticket.customer, &recipients)
+            quoted_mail(latest.into_iter().rev(), &ticket.customer, &recipients)
                 .filter(|earlier| !thread.would_disclose(earlier, &recipients))
         };
+        let continued =
+            earlier.as_ref().filter(|earlier| is_private || is_of_other_thread(earlier));
+        let references = match continued.and_then(|earlier| earlier.mail.as_ref()) {
+            Some(parts) if !is_forward => parts.answer_references(),
+            _ if is_private => Vec::new(),
+            _ => thread.references.clone(),
+        };
+
+        // Nothing remembers a redacted secret, so no later mail can be searched for it. A reply
+        // therefore repeats none.
+        let earlier = earlier.filter(|_| is_forward || !is_redacted);
         let subject = subject_of(record, mail, earlier.as_ref());
         let headers = MailHeaders {
             from: self.sender_address(record),
@@ -211,7 +230,6 @@ impl Service {
             recipients = Recipients::default();
         }
         let Recipients { to, cc, bcc } = recipients;
-        let references = if is_private { Vec::new() } else { thread.references.clone() };
         let outbox = OutboxMail { subject, to, cc, bcc, references, ..OutboxMail::default() };
         let mut composed = ComposedMail { headers, outbox, is_private, ..ComposedMail::default() };
         if let Some(earlier) = &earlier {
@@ -309,35 +327,51 @@ impl Service {
         found.ok_or_else(|| field_invalid("mail.forward_sequence", problem))
     }
 
-    /// Returns the entries that decide what a reply quotes and who receives it, the latest first.
+    /// Returns a ticket's `count` newest entries, oldest first.
     pub(crate) async fn latest_entries(
         &self,
         record: &TicketRecord,
+        count: u32,
     ) -> Result<Vec<EntryRecord>, Refusal> {
         if record.last_sequence == 0 {
             return Ok(Vec::new());
         }
         let (cell, id) = self.locate(&record.id())?;
-        let scan = newest_entries(&id, QUOTABLE_ENTRIES);
-        let page = self.context.store.scan::<EntryRecord>(cell, scan).await?;
-        Ok(page.items.into_iter().map(|stored| stored.value).collect())
+        let mut pages = self.context.store.pages(cell, newest_entries(&id, count));
+        let count = count as usize;
+
+        // A merge can have put any number of old copies after the newest mail. Whatever precedes
+        // the ticket's own entries is older than those.
+        let mut latest = Vec::new();
+        let mut own_count = 0;
+        while own_count < count
+            && let Some(page) = pages.next_page::<EntryRecord>().await?
+        {
+            let earlier = page.into_iter().rev().map(|stored| stored.value);
+            let earlier = Vec::from_iter(earlier);
+            own_count +=
+                earlier.iter().filter(|content| content.entry().copied_from.is_empty()).count();
+            latest = in_order_of_time(earlier.into_iter().chain(latest), EntryRecord::entry);
+            latest.drain(..latest.len().saturating_sub(count));
+        }
+        Ok(latest)
     }
 
-    /// Returns who receives a reply that names no recipients, unless that has changed. `latest` starts
-    /// with the `later_count` entries that the reply does not answer.
+    /// Returns who receives a reply that names no recipients, unless that has changed since the entries
+    /// that it answers.
     fn default_recipients(
         &self,
         record: &TicketRecord,
         latest: &[EntryRecord],
-        later_count: usize,
+        is_answered: impl Fn(&EntryRecord) -> bool,
     ) -> Result<v1::ProposedRecipients, Refusal> {
-        let propose = |entries: &[EntryRecord]| {
-            self.proposed_recipients(record, entries.iter().rev().map(EntryRecord::entry))
-        };
-        let (later, answered) = latest.split_at(later_count);
-        let proposed = propose(latest)?;
-        let expected = propose(answered)?;
-        let is_merge = |content: &EntryRecord| content.entry().kind() == EntryKind::Merged;
+        let (answered, later): (Vec<_>, Vec<_>) =
+            latest.iter().partition(|content| is_answered(content));
+        let proposed = self.proposed_recipients(record, latest.iter().map(EntryRecord::entry))?;
+        let expected =
+            self.proposed_recipients(record, answered.into_iter().map(EntryRecord::entry))?;
+
+        let is_merge = |content: &&EntryRecord| content.entry().kind() == EntryKind::Merged;
         let adds_senders = !record.mail().merged_senders.is_empty() && later.iter().any(is_merge);
         if adds_senders || proposed.to != expected.to || proposed.cc != expected.cc {
             let message = "a later mail has changed who would receive the reply; read the ticket \
@@ -349,7 +383,7 @@ impl Service {
         Ok(proposed)
     }
 
-    /// Returns who receives a reply that names no recipients. `entries` end with the latest.
+    /// Returns who receives a reply that names no recipients. `entries` are in order of time.
     pub(crate) fn proposed_recipients<'a>(
         &self,
         record: &TicketRecord,

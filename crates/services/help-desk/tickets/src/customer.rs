@@ -250,7 +250,7 @@ async fn get(
     scan.limit = ENTRIES_PAGE.size(request.page_size) as u32;
     let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
     let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
-    let mut entries = Vec::from_iter(entries);
+    let mut entries = ticket_model::in_order_of_time(entries, |entry| entry);
     Box::pin(service.refresh_copies(&mut entries)).await;
     let now_ms = service.context.now_ms();
     let mut comments = Vec::new();

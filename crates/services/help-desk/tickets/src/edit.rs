@@ -588,6 +588,7 @@ impl<'a> Edit<'a> {
                 self.resume_wait();
             }
         }
+        self.leave_removed_queue();
         if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);
         }

@@ -1,13 +1,11 @@
 //! The parts of a ticket that other services show as a conversation's: its tags and its messages.
 
-use std::collections::BTreeMap;
-
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse};
 use requests::validate;
 use service_kit::{ConversationTags, Dialogue, Dialogues, Entity as _, not_allowed};
 use ticket_records::check;
-use ticket_records::entities::{newest_entries, parts};
+use ticket_records::entities::parts;
 
 use crate::Service;
 use crate::edit::{Actor, Edit};
@@ -118,7 +116,7 @@ fn public_message(content: &EntryRecord) -> Option<Message> {
 impl Dialogues for Service {
     async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
         let is_conversation = validate::conversation(id).is_ok();
-        let (cell, found) = if is_conversation {
+        let (_, found) = if is_conversation {
             let request = GetTicketRequest { conversation_id: id.to_owned(), ..Default::default() };
             self.visible_by_conversation(&request, caller).await?
         } else {
@@ -128,12 +126,10 @@ impl Dialogues for Service {
         if ticket.live && !is_conversation {
             self.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
         }
-        let scan = newest_entries(&ticket.ticket_id, ENTRIES_PER_PAGE);
-        let mut messages = BTreeMap::new();
-        for stored in self.context.store.scan::<EntryRecord>(cell, scan).await?.items {
-            if let Some(message) = public_message(&stored.value) {
-                messages.insert(u64::from(stored.value.entry().sequence), message);
-            }
+        let mut messages = Vec::new();
+        for content in self.latest_entries(&found.value, ENTRIES_PER_PAGE).await? {
+            let sequence = u64::from(content.entry().sequence);
+            messages.extend(public_message(&content).map(|message| (sequence, message)));
         }
         Ok(Dialogue {
             account: ticket.account.clone(),

@@ -192,17 +192,16 @@ impl Service {
         Ok(())
     }
 
-    /// Moves a ticket to `queue` if its own was deleted. A private queue cannot be deleted.
+    /// Moves a ticket whose queue was removed to its successor, or else to `queue`, where a new request
+    /// would go. A private queue cannot be removed.
     async fn leave_deleted_queue(&self, id: &str, queue: &str) -> Result<(), Refusal> {
         let leave = |edit: &mut Edit| {
             let policy = edit.policy;
             let is_deleted = policy.routing.is_some()
                 && policy.queue(&edit.ticket.queue).is_none()
                 && edit.ticket.updated_wall_ms + NEW_QUEUE_MS <= policy.now_ms;
-            edit.apply(&TicketChanges {
-                queue: Some(queue.to_owned()),
-                ..TicketChanges::default()
-            });
+            let queue = policy.successor_for(&edit.ticket).unwrap_or_else(|| queue.to_owned());
+            edit.apply(&TicketChanges { queue: Some(queue), ..TicketChanges::default() });
             Ok(is_deleted)
         };
         self.change_as(Actor::system(), id, leave).await

@@ -22,7 +22,7 @@
 //! - Views: `replica` chooses the node that reads their pages and counts from a snapshot.
 //!   `inbox` pushes their changes to staff.
 //! - The clock: `wait` knows since when the customer waits, and `sla` plans the deadlines.
-//!   `replan` applies a changed configuration to the active tickets.
+//!   `replan` applies a changed configuration to the active tickets, such as a `removed_queue`.
 //! - Reports: `event_facts` describes a ticket in its events, and `restate` makes up for missing ones.
 //! - Conversations: `sync` copies them into tickets, and `follow` makes them follow their tickets.
 //!   `rescan` finds what a full feed or a restore has left undone. `phone` has the rules for calls.
@@ -122,6 +122,9 @@ mod private_queue;
 #[cfg(test)]
 mod recipients_test;
 mod redact;
+mod removed_queue;
+#[cfg(test)]
+mod removed_queue_test;
 mod replan;
 mod replica;
 mod reply_address;
@@ -205,14 +208,20 @@ struct Service {
     saved_words: saved_searches::WordsCache,
 }
 
+/// What the layers below the services ask about tickets.
+pub struct Ports {
+    /// Tells cells which conversations belong to private tickets.
+    pub privacy: Arc<dyn service_kit::ConversationPrivacy>,
+    /// Provides for the tickets of a queue that the control group removes.
+    pub queues: Arc<dyn service_kit::QueueTickets>,
+}
+
 /// Adds the service to a node.
-///
-/// Returns the service that cells ask about private tickets.
 pub fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     staff: Arc<dyn StaffDirectory>,
-) -> Arc<dyn service_kit::ConversationPrivacy> {
+) -> Ports {
     service_kit::use_links!(
         registry,
         context.links,
@@ -256,8 +265,8 @@ pub fn register(
     registry.timers.push(Arc::new(sync::SyncTimer(service.clone())));
     registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
     registry.timers.push(Arc::new(restate::RestatementTimer(service.clone())));
-    (registry.timers).push(Arc::new(lifecycle::Lifecycle(service)));
-    privacy
+    (registry.timers).push(Arc::new(lifecycle::Lifecycle(service.clone())));
+    Ports { privacy, queues: service }
 }
 
 const HANDLERS: &[service_kit::Declare<Shared>] = &[

@@ -65,7 +65,11 @@ impl Timer for Lifecycle {
         let is_import = due.value.imported.is_some() && due.value.rule_state.is_none();
         if is_import && !is_over {
             let mut record = due.value.clone();
-            policy.unassign_import(record.ticket.get_or_insert_default());
+            let ticket = record.ticket.get_or_insert_default();
+            if let Some(successor) = policy.successor_for(ticket) {
+                ticket.queue = successor;
+            }
+            policy.unassign_import(ticket);
             plan_import(&mut record, &policy);
             let mut writes = Transaction::default();
             writes.update(&due, &record);

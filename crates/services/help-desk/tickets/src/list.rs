@@ -14,11 +14,13 @@ use service_kit::{
     CELL_WAIT, Entity, Merged, RETURNED_MAX, Returned, Run, Scan, SearchHit, conversation_cell,
     invalid_page_token, merge_runs, merged_page, principal,
 };
+use ticket_model::in_order_of_time;
 use ticket_records::criteria::Criteria;
 use ticket_records::entities::{newest_entries, part_id};
 use ticket_records::model::{self, Policy};
 use ticket_records::{check, scan};
 
+use crate::compose::QUOTABLE_ENTRIES;
 use crate::stored::replica_query::Kind;
 use crate::stored::{EntryRecord, Notification, PageQuery, TicketRecord};
 use crate::v1::{self, Ticket, TicketFilter};
@@ -213,15 +215,47 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Returns a view's filter with the query and the order of a request's.
-fn within_view(view: TicketFilter, given: &TicketFilter) -> Result<TicketFilter, Refusal> {
+/// Returns the value that a view or a request names for a field, unless they name different ones.
+fn agreed(
+    field: &str,
+    of_view: Option<String>,
+    given: Option<String>,
+) -> Result<Option<String>, Refusal> {
+    let is_agreed = of_view.is_none() || given.is_none() || of_view == given;
+    service_kit::require(is_agreed, field, "must not differ from that of the view")?;
+    Ok(of_view.or(given))
+}
+
+/// Returns the filter for the tickets that pass both a view's filter and a request's. It has only the
+/// view's conditions, because two lists of tags cannot be joined into one.
+fn within_view(view: TicketFilter, given: TicketFilter) -> Result<TicketFilter, Refusal> {
     let query = format!("{} {}", view.query, given.query).trim().to_owned();
     validate::max_bytes("filter.query", &query, JOINED_QUERY_BYTES_MAX)?;
+    let named = |id: String| Some(id).filter(|id| !id.is_empty());
+    let problem_id = agreed("filter.problem_id", named(view.problem_id), named(given.problem_id))?;
+
+    // Every field is listed, so that a new one cannot be ignored.
     Ok(TicketFilter {
         query,
+        conditions: view.conditions,
+        assignee: agreed("filter.assignee", view.assignee, given.assignee)?,
+        problem_id: problem_id.unwrap_or_default(),
+        // A view never names a customer.
+        account: given.account,
+        customer: given.customer,
+        conversation_id: given.conversation_id,
+        mine: view.mine || given.mine,
+        problems: view.problems || given.problems,
+        breached: view.breached || given.breached,
+        escalated: view.escalated || given.escalated,
+        awaiting_approval: view.awaiting_approval || given.awaiting_approval,
+        mentioned: view.mentioned || given.mentioned,
+        without_bot: view.without_bot || given.without_bot,
+        spam: view.spam || given.spam,
+        live: view.live || given.live,
+        followed: view.followed || given.followed,
         by_due_time: view.by_due_time || given.by_due_time,
         oldest_first: given.oldest_first || (view.oldest_first && !given.by_due_time),
-        ..view
     })
 }
 
@@ -232,21 +266,19 @@ async fn list(
 ) -> Result<v1::ListTicketsResponse, Refusal> {
     let caller = principal(call)?;
     let mut filter = request.filter.clone().unwrap_or_default();
-    let mut narrowing = None;
-    if !request.view_id.is_empty() {
-        narrowing = filter.conditions.take();
-        check::conditions(&mut narrowing)?;
-        if let Some(conditions) = &mut narrowing {
-            conditions.statuses.clear();
-        }
-        filter = within_view(views::filter(service, caller, &request.view_id).await?, &filter)?;
-    }
     if !filter.conversation_id.is_empty() {
         let found =
             service.context.api.conversation_as_caller(&filter.conversation_id, call).await?;
         (filter.account, filter.customer) = (found.account, found.customer);
     }
     check_filter(&mut filter)?;
+
+    let mut narrowing = None;
+    if !request.view_id.is_empty() {
+        narrowing = filter.conditions.take();
+        filter = within_view(views::filter(service, caller, &request.view_id).await?, filter)?;
+    }
+
     let size = PAGE.size(request.page_size);
     let policy = service.policy()?;
     let mut selection = Selection::new(service, &policy, caller, filter);
@@ -304,11 +336,20 @@ async fn get(
     let earliest = entries.first().filter(|_| !page.next_cursor.is_empty());
     let next_page_token = earliest.map(|entry| entry.sequence.to_string()).unwrap_or_default();
     Box::pin(service.refresh_copies(&mut entries)).await;
+    let entries = in_order_of_time(entries, |entry| entry);
+
     let is_email = found.value.ticket().channel() == v1::TicketChannel::Email;
-    let recipients = (is_email && before_sequence == 0)
-        .then(|| service.proposed_recipients(&found.value, entries.iter()));
+    let recipients = if !is_email || before_sequence != 0 {
+        None
+    } else if next_page_token.is_empty() {
+        Some(service.proposed_recipients(&found.value, entries.iter())?)
+    } else {
+        // The newest mail can be on a later page.
+        let latest = Box::pin(service.latest_entries(&found.value, QUOTABLE_ENTRIES)).await?;
+        Some(service.proposed_recipients(&found.value, latest.iter().map(EntryRecord::entry))?)
+    };
     Ok(v1::GetTicketResponse {
-        recipients: recipients.transpose()?,
+        recipients,
         drafts,
         ticket: found.value.ticket,
         entries,

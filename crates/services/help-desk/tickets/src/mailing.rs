@@ -275,6 +275,7 @@ impl Service {
         let language = &ticket.language;
         let zone = company_zone(self.context.cluster.routing_config().as_deref(), ticket);
         let now_ms = self.context.now_ms();
+        let mut shown = Vec::new();
         let mut parts = Vec::new();
         let mut bytes = 0;
         let mut pages = self.context.store.pages(cell, public_entries(id));
@@ -290,10 +291,11 @@ impl Service {
                     parts.push(locales::text(language, "server.tickets.shortened").to_owned());
                     break 'pages;
                 }
-                parts.push(part);
+                shown.push((entry.clone(), part));
             }
         }
-        parts.reverse();
+        let shown = ticket_model::in_order_of_time(shown.into_iter().rev(), |(entry, _)| entry);
+        parts.extend(shown.into_iter().map(|(_, part)| part));
         let values = [("subject", ticket.subject.as_str())];
         let subject = locales::format(language, "server.tickets.transcriptSubject", &values);
         Ok(Some(OutboxMessage {

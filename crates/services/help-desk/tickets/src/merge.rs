@@ -24,8 +24,8 @@ use crate::edit::{Actor, Edit};
 use crate::link::REDIRECTS_MAX;
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
 use crate::v1::{
-    self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
-    TicketStatus,
+    self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, ReplyState, Ticket,
+    TicketChanges, TicketChannel, TicketStatus,
 };
 use crate::{Service, Shared};
 
@@ -78,7 +78,6 @@ fn copy_of(content: &EntryRecord, source: &Ticket, target: &Ticket) -> EntryReco
         ..content.clone()
     };
     let entry = copy.entry_mut();
-    entry.public &= is_same_customer(source, target);
     if entry.copied_from.is_empty() {
         entry.copied_from.clone_from(&source.ticket_id);
     }
@@ -153,6 +152,7 @@ impl Edit<'_> {
     fn absorb(&mut self, source: &TicketRecord, content: &EntryRecord) {
         // This commits with the first copy, which could otherwise be redacted before the last.
         source.taken_by.iter().for_each(|user| self.mark_taken_by(user));
+        self.mail.is_redacted |= source.mail().is_redacted;
         let entry = content.entry();
         if entry.sequence == source.merge_sequence {
             return self.absorb_request(source, content);
@@ -162,7 +162,10 @@ impl Edit<'_> {
         }
         let mut copy = copy_of(content, source.ticket(), &self.ticket);
         // The users of a contact form share its address.
-        copy.entry_mut().public &= source.redirects;
+        if !source.redirects || !is_same_customer(source.ticket(), &self.ticket) {
+            let entry = copy.entry_mut();
+            entry.public_elsewhere |= std::mem::take(&mut entry.public);
+        }
         let copied = self.push(copy).entry().clone();
         let is_new_request = entry.sequence > source.merge_sequence
             && entry.actor_kind() == ActorKind::Customer
@@ -190,12 +193,30 @@ impl Edit<'_> {
         }
     }
 
-    /// Takes over the tags and the links of a merged ticket. Another customer's conversations stay
-    /// behind, because they would show in this customer's data.
-    fn absorb_links(&mut self, source: &Ticket) {
-        let problem_id = self.ticket.problem_id.is_empty().then(|| source.problem_id.clone());
-        let add_tags = source.tags.clone();
-        self.apply(&TicketChanges { add_tags, problem_id, ..TicketChanges::default() });
+    /// Takes over the tags of a merged ticket, and the values that this one lacks.
+    fn absorb_values(&mut self, source: &TicketRecord) {
+        let merged = source.ticket();
+        // What was typed about another customer would outlast their erasure here.
+        let is_carried = |field: &&CustomField| {
+            !self.ticket.fields.contains_key(&field.key)
+                && (source.redirects || field.kind() == FieldKind::Choice)
+        };
+        let missing = self.policy.settings.fields.iter().filter(is_carried);
+        let values = missing.filter_map(|field| merged.fields.get_key_value(&field.key));
+
+        let lacks_level = source.redirects && self.ticket.customer_level.is_empty();
+        self.apply(&TicketChanges {
+            add_tags: merged.tags.clone(),
+            fields: values.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            problem_id: self.ticket.problem_id.is_empty().then(|| merged.problem_id.clone()),
+            customer_level: lacks_level.then(|| merged.customer_level.clone()),
+            ..TicketChanges::default()
+        });
+    }
+
+    /// Takes over the conversations of a merged ticket. Another customer's stay behind, because they
+    /// would show in this customer's data.
+    fn absorb_conversations(&mut self, source: &Ticket) {
         if source.identity() == self.ticket.identity() {
             let own = std::mem::take(&mut self.ticket.conversation_ids);
             for id in source.conversation_ids.iter().chain(&own) {
@@ -235,7 +256,8 @@ impl Edit<'_> {
         }
         self.routing.is_dormant &= !source.ticket().awaits_reply || source.routing().is_dormant;
         self.merge_wait(source);
-        self.absorb_links(source.ticket());
+        self.absorb_values(source);
+        self.absorb_conversations(source.ticket());
         self.absorb_senders(source);
         self.absorb_followers(source.ticket());
         if source.redirects {
@@ -449,7 +471,9 @@ async fn split(
         let problem = "must be a message of the ticket's customer";
         let content = content.ok_or_else(|| field_invalid("sequence", problem))?;
         let given = Some(request.subject.clone()).filter(|subject| !subject.is_empty());
-        let subject = given.or_else(|| subject_of(&content));
+        // A message that came after a redaction can repeat the secret, and replies have the subject.
+        let kept = found.value.mail().is_redacted.then(|| found.value.ticket().subject.clone());
+        let subject = given.or(kept).or_else(|| subject_of(&content));
         let subject = subject.unwrap_or_else(|| DEFAULT_SUBJECT.to_owned());
         let new_id = service.next_id(cell).await?;
         let old = found.value.ticket().clone();

@@ -208,7 +208,8 @@ async fn merge_of_two_customers_shows_neither_the_other() {
     assert_eq!(merge(&fixture, &merged, &german).await, Err(ErrorReason::NotAllowed));
     merge(&fixture, &merged, &kept).await.unwrap();
     let entries = fixture.read("root", &kept).await.unwrap().entries;
-    assert!(entries.iter().any(|entry| entry.text == "two" && !entry.public));
+    let copy = entries.iter().find(|entry| entry.text == "two").unwrap();
+    assert!(!copy.public && copy.public_elsewhere);
     assert!(fixture.others.kept.lock().contains(&format!("{kept}/two.pdf")));
     write(&fixture, BOB, "mail:b", "three").await;
     assert_eq!(fixture.ticket(&merged).await.status(), Status::Open);

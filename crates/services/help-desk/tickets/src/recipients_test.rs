@@ -74,12 +74,13 @@ fn doubtful_and_consulted_addresses_are_only_offered() {
 fn reply_after_a_merge_answers_the_newest_question() {
     let reminder = || TicketEntry { wall_ms: 2, ..plain("tom", &[HELP, "ann"]) };
     for (wall_ms, merged, expected) in [
-        (1, plain("ann", &[HELP, "bob"]), ["tom", "ann", "bob"]),
+        (1, plain("ann", &[HELP, "bob"]), ["tom", "ann", ""]),
         (3, plain(HELP, &["ann"]), ["tom", "ann", ""]),
         (3, plain("ann", &[HELP, "bob"]), ["ann", "bob", ""]),
     ] {
         let copy = TicketEntry { wall_ms, copied_from: "T1-7".to_owned(), ..merged };
-        assert_eq!(propose(&[reminder(), copy]), expected);
+        let entries = ticket_model::in_order_of_time([reminder(), copy], |entry| entry);
+        assert_eq!(propose(&entries), expected);
     }
 }
 

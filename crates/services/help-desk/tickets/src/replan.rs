@@ -13,13 +13,14 @@ use proto_api::v1::Refusal;
 use service_kit::{Entity as _, Order, Scan, StaffUser, Stored, Transaction};
 use ticket_records::entities::Dimension;
 use ticket_records::model::{ACTIVE, Policy};
+use ticket_records::settings::SETTINGS_ID;
 use tokio::time::sleep;
 use types::routing_config::RoutingConfig;
 
 use crate::private_queue::has_privacy_changed;
 use crate::sla::changes_deadlines;
-use crate::stored::{Absence, TicketRecord};
-use crate::v1::{Rule, TicketSettings, TicketStatus};
+use crate::stored::{Absence, SettingsRecord, TicketRecord};
+use crate::v1::{Rule, TicketStatus};
 use crate::{Service, Shared, bulk};
 
 /// How often a node compares the configuration in its memory.
@@ -32,7 +33,7 @@ pub(crate) const PASS_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(PartialEq)]
 struct Basis {
     routing: Option<Arc<RoutingConfig>>,
-    settings: TicketSettings,
+    settings: SettingsRecord,
     rules: Vec<Rule>,
     staff: Vec<StaffUser>,
     absences: Vec<Absence>,
@@ -45,6 +46,7 @@ fn is_outdated(policy: &Policy, read: &Stored<TicketRecord>) -> bool {
     let is_edited = record.rule_state.is_some();
     (is_edited && has_privacy_changed(policy, record, &record.ticket().queue))
         || policy.misses_assignee(record)
+        || (!record.ticket().live && policy.successor_for(record.ticket()).is_some())
         || changes_deadlines(policy, read)
 }
 
@@ -69,7 +71,8 @@ impl Planner {
             let staff = service.staff.list()?;
             let absences = policy.control.all::<Absence>()?;
             let absences = absences.into_iter().map(|absence| absence.value).collect();
-            let basis = Some(Basis { routing, settings: policy.settings, rules, staff, absences });
+            let settings = context.store.local_settings(SETTINGS_ID)?;
+            let basis = Some(Basis { routing, settings, rules, staff, absences });
             if basis != self.basis {
                 self.passes.clear();
             }

@@ -19,6 +19,7 @@ use service_kit::{CELL_WAIT, Returned, ServiceContext, Snapshot};
 use ticket_records::counts::{self, COUNT_MAX, count_lists};
 use ticket_records::criteria::Criteria;
 use ticket_records::model::Policy;
+use ticket_records::rules::count_overdue;
 use ticket_records::{backlog, scan};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -122,6 +123,12 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
                 let now_ms = context.now_ms();
                 let read = move |records: &Snapshot| backlog::parts(records, now_ms);
                 answer.backlog = context.store.read(records, read).await?;
+            }
+            Some(Kind::Overdue(overdue)) => {
+                let policy = service.policy()?;
+                let rules = overdue.rules.clone();
+                let read = move |records: &Snapshot| count_overdue(records, &policy, &rules);
+                answer.overdue = Some(context.store.read(records, read).await?);
             }
             Some(Kind::Changes(_) | Kind::CountsAtRevision(_)) | None => {}
         }

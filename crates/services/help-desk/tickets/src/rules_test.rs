@@ -2,6 +2,7 @@
 
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal, Priority, Role};
+use service_kit::Dispatcher as _;
 use service_kit::{CONTROL_GROUP, Delivery, Purpose, SenderRisk, Tickets as _, Transaction};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER};
@@ -257,7 +258,12 @@ async fn new_time_rule_is_previewed_and_reaches_old_tickets_but_no_unanswered_on
     assert_eq!(preview.unwrap().matches.len(), 2);
     assert_eq!(fixture.ticket(&answered).await.status(), Status::Pending);
 
-    fixture.set_rules(vec![old]).await.unwrap();
+    let request = SetRulesRequest { rules: vec![old], ..Default::default() };
+    let call = fixture.build_call(crate::fixture_test::staff("root"), request.clone());
+    let refused = fixture.api.dispatch(call).await.unwrap_err();
+    assert_eq!(refused.metadata["count"], "2");
+
+    fixture.call("root", SetRulesRequest { confirm_backlog: true, ..request }).await.unwrap();
     fixture.pass(1).await;
     fixture.pass(DAY).await;
     assert_eq!(fixture.ticket(&answered).await.status(), Status::Resolved);

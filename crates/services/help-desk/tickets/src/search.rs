@@ -15,13 +15,12 @@ use service_kit::{
     Address, Cursors, Merged, Run, SearchHits, invalid_page_token, principal, require,
 };
 use ticket_records::criteria::Criteria;
-use ticket_records::entities::parts;
 use ticket_records::model;
 
 use crate::list::check_filter;
-use crate::search_index::{self, TEXT_BYTES_MAX, comment_parts, position_at, ticket_parts};
-use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{self, EntryKind, TextSpan, TicketFilter, TicketMatch};
+use crate::search_index::{self, Searched, comment_parts, position_at, ticket_parts};
+use crate::stored::TicketRecord;
+use crate::v1::{self, TextSpan, TicketFilter, TicketMatch};
 use crate::{Service, Shared, replica};
 
 const PAGE: PageLimits = PageLimits { default: 25, max: 100 };
@@ -173,20 +172,16 @@ async fn consider_comments(
     id: &str,
     passage: &mut Passage<'_>,
 ) -> Result<bool, Refusal> {
-    let mut pages = service.context.store.pages(cell, parts::<EntryRecord>(id));
-    let mut bytes = 0;
+    let mut searched = Searched::new(id);
     let mut from_note = false;
     while !passage.is_complete()
-        && bytes < TEXT_BYTES_MAX
-        && let Some(page) = pages.next_page::<EntryRecord>().await?
+        && let Some(scan) = searched.scan.clone()
     {
-        let entries = Vec::from_iter(page.into_iter().filter_map(|stored| stored.value.entry));
-        for comment in entries.iter().filter(|entry| entry.kind() == EntryKind::Comment) {
-            for (at, part) in comment_parts(comment).into_iter().enumerate() {
-                if bytes < TEXT_BYTES_MAX && passage.consider(part, at == 0) {
-                    from_note = !comment.public;
+        for comment in searched.take(service.context.store.scan(cell, scan).await?) {
+            for (at, part) in comment_parts(&comment).into_iter().enumerate() {
+                if passage.consider(part, at == 0) {
+                    from_note = !comment.public && !comment.public_elsewhere;
                 }
-                bytes += part.len();
             }
             tokio::task::yield_now().await;
         }

@@ -15,11 +15,11 @@ use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 use requests::visibility::is_listed_in;
 use service_kit::{
-    Address, AgentVisibility, Entity as _, RequestFacts, SearchDocument, SearchHit, SearchHits,
-    SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
+    Address, AgentVisibility, Entity as _, Page, RequestFacts, Scan, SearchDocument, SearchHit,
+    SearchHits, SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything,
 };
 use ticket_records::criteria::Criteria;
-use ticket_records::entities::{customer_key, parts};
+use ticket_records::entities::{customer_key, entries_from, parts};
 use ticket_records::model::Policy;
 use ticket_records::scan::mentioned_in;
 
@@ -28,8 +28,8 @@ use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{EntryKind, Ticket, TicketEntry, TicketSource, TicketStatus};
 
 const INDEX: &str = "tickets";
-/// The text of a ticket beyond this size is not searched.
-pub(crate) const TEXT_BYTES_MAX: usize = 256 * 1024;
+/// How much text is searched at each end of a ticket. Every change indexes all of it again.
+const END_BYTES_MAX: usize = 256 * 1024;
 /// The low bits of a position, which tell apart the tickets of one millisecond.
 const SERIAL_BITS: u32 = 22;
 
@@ -218,12 +218,18 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         lists.push(vec![involved, term("account", "")]);
         return lists;
     }
+    let mut with_default = vec![not("queue", ""), term("account", "")];
     for (name, _) in accounts() {
-        if !policy.may_see_new(caller, name.as_str()) {
+        if policy.may_see_new(caller, name.as_str()) {
+            with_default.push(term("account", name.as_str()));
+        } else {
             lists.push(not_by_default("queue", name.as_str()));
         }
     }
-    lists.extend(hidden_queues(policy, caller, &own));
+    if policy.agent_visibility() == AgentVisibility::Queues {
+        lists.push([own.clone(), with_default].concat());
+        lists.push([own, vec![term("queue", "")], open_queues(policy, caller)].concat());
+    }
     lists
 }
 
@@ -254,38 +260,23 @@ fn hidden_sites(policy: &Policy, sites: &[String], own: &[String]) -> Vec<Vec<St
     lists
 }
 
-/// Returns one filter for each queue that is hidden from an agent. It excludes the queue's tickets,
-/// except those that have one of the `own` terms or that the agent sees because of their account.
-fn hidden_queues(policy: &Policy, caller: &Principal, own: &[String]) -> Vec<Vec<String>> {
-    let Some(config) = policy.routing.as_deref() else { return Vec::new() };
-    let mut lists = Vec::new();
-    for queue in config.queues.keys().map(|queue| queue.as_str()) {
-        let shows = |account: &str| {
-            // The other filters decide by involvement and by source. Sites do not limit agents.
-            let request = RequestFacts {
-                account,
-                queue,
-                site: "",
-                agent: "",
-                is_involved: false,
-                is_for_supervisors: false,
-                is_unrouted: false,
-            };
-            policy.may_see(caller, &request)
+/// Returns the terms of the queues that an agent browses.
+fn open_queues(policy: &Policy, caller: &Principal) -> Vec<String> {
+    let is_open = |queue: &&str| {
+        // The other filters decide by residency, involvement and source. Sites do not limit agents.
+        let request = RequestFacts {
+            account: "",
+            queue,
+            site: "",
+            agent: "",
+            is_involved: false,
+            is_for_supervisors: false,
+            is_unrouted: false,
         };
-        // An empty account has no residency, and so stands for all accounts without one.
-        if shows("") {
-            continue;
-        }
-        let mut list = [own.to_vec(), vec![not("queue", queue)]].concat();
-        for (name, residency) in policy.cluster.residencies() {
-            if !residency.is_anywhere() && shows(name.as_str()) {
-                list.push(term("account", name.as_str()));
-            }
-        }
-        lists.push(list);
-    }
-    lists
+        policy.may_see(caller, &request)
+    };
+    let queues = policy.routing.iter().flat_map(|config| config.queues.keys());
+    any_of("queue", queues.map(|queue| queue.as_str()).filter(is_open))
 }
 
 /// Returns a ticket's searchable values, apart from its subject.
@@ -312,23 +303,56 @@ pub(crate) fn comment_parts(comment: &TicketEntry) -> Vec<&str> {
     parts
 }
 
-/// Returns the start of a ticket's searchable text, apart from its subject.
-fn text(records: &Snapshot, record: &TicketRecord) -> Option<String> {
-    let ticket = record.ticket();
-    let mut text = ticket_parts(record).join("\n");
-    let mut scan = parts::<EntryRecord>(&ticket.ticket_id);
-    while text.len() < TEXT_BYTES_MAX {
-        let page = records.scan::<EntryRecord>(scan.clone()).ok()?;
+/// Chooses the messages and notes of a ticket that are searched: all of them, or else the first and
+/// the newest [`END_BYTES_MAX`].
+pub(crate) struct Searched {
+    /// The next page to read, or `None` at the end.
+    pub(crate) scan: Option<Scan>,
+    ticket_id: String,
+    /// The text that was taken in the present direction.
+    bytes: usize,
+}
+
+impl Searched {
+    pub(crate) fn new(ticket_id: &str) -> Self {
+        let scan = Some(parts::<EntryRecord>(ticket_id));
+        Self { scan, ticket_id: ticket_id.to_owned(), bytes: 0 }
+    }
+
+    /// Returns the searched comments in the page of [`Self::scan`], and moves that on.
+    pub(crate) fn take(&mut self, page: Page<EntryRecord>) -> Vec<TicketEntry> {
+        let Some(scan) = self.scan.take() else { return Vec::new() };
         let entries = page.items.into_iter().filter_map(|stored| stored.value.entry);
+
+        let mut comments = Vec::new();
         for comment in entries.filter(|entry| entry.kind() == EntryKind::Comment) {
+            if self.bytes >= END_BYTES_MAX {
+                // The rest is read from its end.
+                let rest = entries_from(&self.ticket_id, comment.sequence);
+                self.scan = (!scan.reverse).then_some(Scan { reverse: true, ..rest });
+                self.bytes = 0;
+                return comments;
+            }
+            self.bytes += comment_parts(&comment).iter().map(|part| part.len() + 1).sum::<usize>();
+            comments.push(comment);
+        }
+
+        let has_more = !page.next_cursor.is_empty();
+        self.scan = has_more.then_some(Scan { cursor: page.next_cursor, ..scan });
+        comments
+    }
+}
+
+/// Returns a ticket's searchable text, apart from its subject.
+fn text(records: &Snapshot, record: &TicketRecord) -> Option<String> {
+    let mut text = ticket_parts(record).join("\n");
+    let mut searched = Searched::new(&record.id());
+    while let Some(scan) = searched.scan.clone() {
+        for comment in searched.take(records.scan(scan).ok()?) {
             text.extend(comment_parts(&comment).into_iter().flat_map(|part| ["\n", part]));
         }
-        if page.next_cursor.is_empty() {
-            break;
-        }
-        scan.cursor = page.next_cursor;
     }
-    Some(truncate(&text, TEXT_BYTES_MAX).to_owned())
+    Some(text)
 }
 
 /// The index includes internal comments. Only staff can search it: customers have no such RPC.

@@ -57,7 +57,8 @@ async fn set(
     check_sla(&policy, &mut settings)?;
     let settings = Some(settings);
     let store = &service.context.store;
-    let record = SettingsRecord { settings };
+    let stored = store.settings::<SettingsRecord>(SETTINGS_ID).await?.value;
+    let record = SettingsRecord { settings, ..stored };
     store.set_settings(call, &request.request_id, &record, request.revision).await?;
     await_local::<SettingsRecord>(store, SETTINGS_ID, request.revision).await;
     let shown = store.read_back(get(service)).await?;

@@ -604,7 +604,8 @@ impl Service {
         }
         let is_reply = |piece: &Piece| matches!(piece.origin(), Some((ActorKind::Staff, _)));
         if position.batch.pieces.iter().any(is_reply) && ticket.channel() == TicketChannel::Email {
-            position.batch.earlier = self.latest_entries(record).await?;
+            position.batch.earlier =
+                self.latest_entries(record, crate::compose::QUOTABLE_ENTRIES).await?;
         }
         Ok(())
     }

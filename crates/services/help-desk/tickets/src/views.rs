@@ -33,6 +33,8 @@ const BACKLOG_LIFETIME: Duration = Duration::from_secs(3);
 /// The backlog of all cells, for any caller.
 pub(crate) struct Backlog {
     parts: Vec<BacklogPart>,
+    /// Those of the parts whose unassigned tickets no agent sees.
+    unattended: Vec<BacklogPart>,
     missing_cells: Vec<String>,
 }
 
@@ -216,21 +218,32 @@ async fn list(
     Ok(v1::ListTicketViewsResponse { views, missing_cells })
 }
 
+/// Returns the current backlog of the cells that answer, and the names of the others.
+pub(crate) async fn ask_backlog(service: &Service) -> (Vec<BacklogPart>, Vec<String>) {
+    let ask = |cell| replica::ask_current(service, cell, Kind::Backlog(BacklogQuery {}));
+    let answers = service.context.store.ask_cells(ask).await;
+    let parts = answers.found.into_iter().flat_map(|answer| answer.backlog).collect();
+    (parts, answers.missing_cells)
+}
+
 async fn get_backlog(
     service: &Service,
     request: &v1::GetTicketBacklogRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketBacklogResponse, Refusal> {
     let caller = principal(call)?;
+    let policy = service.policy()?;
     let read = async {
-        let ask = |cell| replica::ask_current(service, cell, Kind::Backlog(BacklogQuery {}));
-        let answers = service.context.store.ask_cells(ask).await;
-        let parts = answers.found.into_iter().flat_map(|answer| answer.backlog).collect();
-        Arc::new(Backlog { parts, missing_cells: answers.missing_cells })
+        let (parts, missing_cells) = ask_backlog(service).await;
+        let unattended = backlog::unattended(&parts, &policy);
+        Arc::new(Backlog { parts, unattended, missing_cells })
     };
     let shared = service.backlog.get(BACKLOG_LIFETIME, read).await;
+
+    let without_agent = backlog::unassigned_by_queue(&shared.unattended, &policy, caller, request);
     Ok(v1::GetTicketBacklogResponse {
-        backlog: Some(backlog::total(&shared.parts, &service.policy()?, caller, request)),
+        backlog: Some(backlog::total(&shared.parts, &policy, caller, request)),
+        without_agent: without_agent.into_iter().collect(),
         missing_cells: shared.missing_cells.clone(),
     })
 }

@@ -3,7 +3,6 @@
 //! Invariant: a prompt contains only this ticket's public messages and public articles, so a
 //! customer cannot make a draft reveal an internal note or article.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
@@ -91,13 +90,13 @@ async fn of_conversation(
     if has_jumped && conversation.item_count <= u64::from(ITEMS_MAX) * PAGES_MAX as u64 {
         after = 0;
     }
-    let mut messages = BTreeMap::new();
+    let mut messages = Vec::new();
     for _ in 0..PAGES_MAX {
         let (_, page) = assist.transcript(id, after, ITEMS_MAX, call).await?;
         for item in page.items {
             after = item.sequence;
             if let Some(Content::Message(message)) = item.content {
-                messages.insert(after, message);
+                messages.push((after, message));
             }
         }
         if page.next_page_token.is_empty() {
@@ -119,7 +118,7 @@ async fn latest_messages(
         Some(dialogue) => dialogue,
         None => of_conversation(assist, conversation_id, call).await?,
     };
-    let mut messages = Vec::from_iter(std::mem::take(&mut dialogue.messages).into_values());
+    let mut messages = Vec::from_iter(dialogue.messages.drain(..).map(|(_, message)| message));
     messages.retain(|message| !text::is_blank(&message.text));
     if messages.is_empty() {
         return Err(not_allowed("the conversation has no text to work from yet"));

@@ -140,7 +140,8 @@ async fn translate_message(
     let no_message = || field_invalid("sequence", "is not the sequence number of a message");
     let ticket = assist.named_ticket(&request.ticket_id, &request.conversation_id, call).await?;
     if let Some(ticket) = ticket {
-        let message = ticket.messages.get(&request.sequence).ok_or_else(no_message)?;
+        let found = ticket.messages.iter().find(|(sequence, _)| *sequence == request.sequence);
+        let (_, message) = found.ok_or_else(no_message)?;
         let text = assist.translate_text(&ticket.account, &message.text, &request.language).await?;
         let translation = v1::Translation {
             sequence: request.sequence,

@@ -1,7 +1,5 @@
 //! How other services create, read and comment on tickets, and how channels reach their threads.
 
-use std::collections::BTreeMap;
-
 use proto_api::v1::{
     Attachment, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse,
 };
@@ -115,8 +113,9 @@ pub struct Dialogue {
     pub account: String,
     /// The customer's language tag. May be empty.
     pub language: String,
-    /// The messages by sequence number, with only their text and the kind of their author.
-    pub messages: BTreeMap<u64, Message>,
+    /// The messages, oldest first, each with its sequence number. They have only their text and the kind
+    /// of their author.
+    pub messages: Vec<(u64, Message)>,
 }
 
 /// Reads timelines without their notes, private mails and other customers' entries.

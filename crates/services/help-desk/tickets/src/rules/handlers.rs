@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found};
-use service_kit::{CONTROL_GROUP, Scan, Stored, merge_runs, principal, require};
+use requests::errors::{RefusalExt as _, field_invalid, not_found};
+use service_kit::{CONTROL_GROUP, Scan, Stored, merge_runs, not_allowed, principal, require};
 use text::is_blank;
 use ticket_model::fill_variables;
 use ticket_records::conditions::{self, Facts, RuleEvent};
@@ -18,13 +18,14 @@ use crate::customer::public_entries;
 use crate::list::Selection;
 use crate::seen::ReadPosition;
 use crate::settings::await_local;
-use crate::stored::{EntryRecord, MacrosRecord, RulesRecord, TicketRecord};
+use crate::stored::replica_query::Kind;
+use crate::stored::{EntryRecord, MacrosRecord, OverdueQuery, RulesRecord, TicketRecord};
 use crate::update::{self, Update};
 use crate::v1::{
     self, ActorKind, ConditionField, Macro, Rule, RuleMatch, RuleTrigger, Ticket, TicketFilter,
     TicketStatus,
 };
-use crate::{Service, Shared, bulk};
+use crate::{Service, Shared, bulk, replica};
 
 /// The size of all rules, and of all macros. A record takes 256 KiB.
 const LIST_BYTES_MAX: usize = 200 * 1024;
@@ -91,6 +92,26 @@ async fn list_rules(service: &Service) -> Result<v1::ListRulesResponse, Refusal>
     Ok(response)
 }
 
+/// Refuses time rules that would run on waiting tickets as soon as they are stored.
+async fn require_no_backlog(service: &Service, rules: Vec<Rule>) -> Result<(), Refusal> {
+    let query = Kind::Overdue(OverdueQuery { rules });
+    let ask = |cell| replica::ask_current(service, cell, query.clone());
+    let answers = service.context.store.ask_cells(ask).await;
+
+    // A leader of an earlier release answers without a count.
+    let count: Option<u32> = answers.found.iter().map(|answer| answer.overdue).sum();
+    let count = count.filter(|_| answers.missing_cells.is_empty());
+    let effect = match count {
+        Some(0) => return Ok(()),
+        Some(count) => format!("would run on {count} waiting ticket(s) at once"),
+        None => "may run on waiting tickets at once, which a cell could not count".to_owned(),
+    };
+    let refused =
+        not_allowed(format!("the time rules {effect}; set confirm_backlog to allow that"));
+    let refused = refused.with("cause", "backlog");
+    Err(count.into_iter().fold(refused, |refused, count| refused.with("count", count)))
+}
+
 async fn set_rules(
     service: &Service,
     request: &v1::SetRulesRequest,
@@ -119,6 +140,13 @@ async fn set_rules(
         let labels = Vec::from_iter(record.rules.iter().map(|rule| [&rule.rule_id, &rule.name]));
         check_list("rules", &labels, record.encoded_len())?;
         let writes = store.replace(&record, request.revision).await?;
+
+        let is_new =
+            |rule: &Rule| rule.trigger().is_timed() && !rule.disabled && !stored.contains(rule);
+        let new_time_rules = Vec::from_iter(record.rules.into_iter().filter(is_new));
+        if !new_time_rules.is_empty() && !request.confirm_backlog {
+            require_no_backlog(service, new_time_rules).await?;
+        }
         Ok((writes, ()))
     };
     store.write(call, CONTROL_GROUP, &request.request_id, write).await?;

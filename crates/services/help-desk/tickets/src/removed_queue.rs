@@ -1,0 +1,73 @@
+//! Moves the active tickets of a removed queue to the successor that its removal has named.
+//!
+//! The successor is stored for good, so a resolved ticket follows when it is opened again. `replan`
+//! finds the tickets that are active at the removal.
+
+use std::collections::BTreeMap;
+
+use proto_api::v1::Refusal;
+use service_kit::{CONTROL_GROUP, QueueTickets, Stored, Transaction, retry_on_conflict};
+use ticket_records::settings::SETTINGS_ID;
+
+use crate::Service;
+use crate::edit::{Actor, Edit};
+use crate::stored::SettingsRecord;
+use crate::v1::TicketChanges;
+use crate::views::ask_backlog;
+
+impl Edit<'_> {
+    /// Moves the ticket on if its queue was removed. A live chat first ends where it is.
+    pub(crate) fn leave_removed_queue(&mut self) {
+        let is_live = self.routing.open.first().is_some_and(|open| open.is_live);
+        let Some(successor) = self.policy.successor_for(&self.ticket).filter(|_| !is_live) else {
+            return;
+        };
+        let cause = std::mem::replace(&mut self.actor, Actor::system());
+        self.apply(&TicketChanges { queue: Some(successor), ..TicketChanges::default() });
+        self.actor = cause;
+    }
+}
+
+#[async_trait::async_trait]
+impl QueueTickets for Service {
+    async fn count_unresolved(&self) -> Option<BTreeMap<String, u32>> {
+        let (parts, missing_cells) = ask_backlog(self).await;
+        let mut counts = BTreeMap::new();
+        for (audience, figures) in
+            parts.into_iter().filter_map(|part| part.audience.zip(part.backlog))
+        {
+            *counts.entry(audience.queue).or_default() += figures.unresolved;
+        }
+        missing_cells.is_empty().then_some(counts)
+    }
+
+    async fn set_successors(
+        &self,
+        successors: &BTreeMap<String, Option<String>>,
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        retry_on_conflict!({
+            let read = store.get::<SettingsRecord>(CONTROL_GROUP, SETTINGS_ID).await?;
+            let before = Stored::or_defaults(read.clone()).value;
+
+            let mut record = before.clone();
+            for (queue, successor) in successors {
+                match successor {
+                    Some(successor) => {
+                        record.queue_successors.insert(queue.clone(), successor.clone())
+                    }
+                    None => record.queue_successors.remove(queue),
+                };
+            }
+            if record == before {
+                return Ok(());
+            }
+
+            let mut writes = Transaction::default();
+            writes.create_or_update(read.as_ref(), &record);
+            if store.commit(CONTROL_GROUP, writes).await?.is_some() {
+                return Ok(());
+            }
+        })
+    }
+}
