@@ -246,6 +246,36 @@ test("the text editor locates errors, keeps unsaved text and merges, and history
   expect((await activeRouting(cluster)).toml).toBe(before.toml);
 });
 
+test("removing a queue asks where its tickets go, and supervisors learn of those that no agent sees", async ({
+  page,
+  cluster,
+}) => {
+  const queue = `gone-${newId().slice(0, 6)}`;
+  // No agent has all of these skills, and the overflow comes too late to show them the queue.
+  const skills = "skills = { account = 5, travel = 5, leisure = 5 }\nlanguages = { de = 5, zh = 5 }";
+  await extendRoutingConfig(
+    cluster.api,
+    `[queue.${queue}]\n${skills}\noverflow = [{ after = "10m", any_agent = true }]\n`,
+  );
+  const request = { requestId: newId(), account: "web-us", customer: newId(), subject: "Refund", changes: { queue } };
+  const { ticketId } = (await cluster.api("TicketService/CreateTicket", request)).ticket;
+
+  await signIn(page, cluster.url, "admin", "/inbox");
+  await page.getByRole("link", { name: `${shownAs(queue)} (1)` }).click();
+  await expect(page.getByRole("link", { name: /Refund/ })).toBeVisible();
+  await expectAccessible(page, "inbox-without-agent");
+
+  await page.goto(`${cluster.url}/settings/queues`);
+  await rowAction(page, shownAs(queue), "Remove");
+  await button(page.getByRole("dialog"), "Remove").click();
+  await page.getByLabel(`Move 1 unresolved ticket of “${shownAs(queue)}” to`).selectOption("travel-en");
+  await expectAccessible(page, "settings-queue-successor");
+  await button(page, "Move and remove").click();
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+  const queueOfTicket = async () => (await cluster.api("TicketService/GetTicket", { ticketId })).ticket.queue;
+  await expect.poll(queueOfTicket).toBe("travel-en");
+});
+
 test("comments survive the text editor and a form", async ({ page, cluster }) => {
   const queue = `notes-${newId().slice(0, 6)}`;
   const { toml } = await activeRouting(cluster);

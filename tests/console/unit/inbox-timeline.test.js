@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import {
   foldChats,
+  inOrderOfTime,
   lastMessageKey,
   mergeRows,
   openMails,
@@ -146,4 +147,20 @@ test("a thread that is read opens at its last message, and not at a note or an a
   const away = entry(3, "away", { mail: { automatic: true } });
   assert.equal(lastMessageKey(mergeRows(page([entry(1, "question"), note, away]))), "m question");
   assert.equal(lastMessageKey(mergeRows(page([note]))), "m note");
+});
+
+test("a merge's copies are placed by their time, and keep their kind", () => {
+  const copied = { copiedFrom: "T1-7", actorKind: "ACTOR_KIND_STAFF", public: false };
+  const entries = inOrderOfTime([
+    entry(1, "question", { wallMs: "50" }),
+    entry(2, "late clock", { wallMs: "5" }),
+    entry(3, "old answer", { ...copied, publicElsewhere: true }),
+    entry(4, "old note", copied),
+  ]);
+  const rows = mergeRows(page(entries));
+  assert.deepEqual(texts(rows), ["old answer", "old note", "question", "late clock"]);
+  assert.deepEqual(
+    rows.map(({ message }) => message.isNote),
+    [false, true, false, false],
+  );
 });

@@ -1,5 +1,6 @@
 // Dialogs that a function call opens: forms, confirmations, and secrets that are shown once.
 
+import { ApiError } from "../lib/connect.js";
 import { html, signal, useRef, useState } from "../lib/preact.js";
 import { Dialog } from "./dialog.js";
 import { useDraft } from "./draft.js";
@@ -25,6 +26,8 @@ import { toast } from "./toast.js";
  */
 
 const current = signal(/** @type {DialogView | undefined} */ (undefined));
+/** A question that lies over the current dialog. */
+const question = signal(/** @type {Children} */ (null));
 
 /** Shows a dialog in place of the current one, or closes it. @param {DialogView} [view] */
 export function showDialog(view) {
@@ -34,9 +37,9 @@ export function showDialog(view) {
 export function CurrentDialog() {
   const view = current.value;
   // A dialog that has opened its successor must not close it.
-  return view
-    ? html`<div key=${view} class="dialogs">${view(() => current.peek() === view && showDialog())}</div>`
-    : null;
+  const shown =
+    view && html`<div key=${view} class="dialogs">${view(() => current.peek() === view && showDialog())}</div>`;
+  return html`${shown}${question.value}`;
 }
 
 /** @template T @param {FormOptions<T> & {onClose: () => void}} props */
@@ -48,6 +51,22 @@ function FormDialog({ initial, fields, submit, intro, ...dialog }) {
 /** @template T @param {FormOptions<T>} options */
 export function showForm(options) {
   showDialog((onClose) => html`<${FormDialog} ...${options} onClose=${onClose} />`);
+}
+
+/**
+ * Asks a question in the middle of a save. An open dialog stays beneath it, so a refusal loses no input.
+ * @template T @param {Omit<FormOptions<T>, "submit">} options
+ * @returns {Promise<T>} Rejects if the user cancels.
+ */
+export function ask(options) {
+  return new Promise((resolve, reject) => {
+    const submit = async (/** @type {T} */ values) => resolve(values);
+    function onClose() {
+      question.value = null;
+      reject(new ApiError({ message: t("notConfirmed") }));
+    }
+    question.value = html`<div class="dialogs"><${FormDialog} ...${options} submit=${submit} onClose=${onClose} /></div>`;
+  });
 }
 
 /**

@@ -34,6 +34,7 @@ import { changesSettled, refreshNotifications, unreadCount as unreadNotification
 import { hasUnsaved } from "./ticket/unsaved.js";
 import { startSoftphone } from "./voice/index.js";
 import { phoneOfferKind } from "./voice/labels.js";
+import { WithoutAgent } from "./without-agent.js";
 
 export { Softphone, accountItems, confirmSignOut } from "./voice/index.js";
 
@@ -106,7 +107,7 @@ export function Screen() {
   useEffect(() => void (me().agent && !sessionError.value && logIn()), [me().agent]);
   // A dialog acts on what was open when it appeared.
   useLayoutEffect(() => () => showDialog(), [openId()]);
-  const urgent = html`<${StatusNotices} /><${Offers} /><${ChannelProblems} />`;
+  const urgent = html`<${StatusNotices} /><${Offers} /><${ChannelProblems} />${hasRole("ROLE_SUPERVISOR") && html`<${WithoutAgent} />`}`;
   const list =
     viewId === "notifications"
       ? html`<${Notifications}>${urgent}<//>`

@@ -2,6 +2,7 @@
 
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { useActiveIncidents } from "../incidents/data.js";
+import { WithoutAgentBanner } from "../inbox/without-agent.js";
 import { connection } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { Agents } from "./agents.js";
@@ -35,6 +36,7 @@ function tileData({ site, queue }, board, stats) {
 /** @param {{board: wallboard.GetWallboardResponse, stats?: api.RealtimeStats, backlog?: tickets.GetTicketBacklogResponse}} props */
 function Banners({ board, stats, backlog }) {
   return html`<${OutageBanners} sites=${stats?.sites ?? []} board=${board} />
+    <${WithoutAgentBanner} counts=${backlog?.withoutAgent} />
     <${PartialBanner} cells=${[...new Set([...board.missingCells, ...(backlog?.missingCells ?? []), ...board.missingSites])]} />`;
 }
 

@@ -6,6 +6,7 @@ import { findWork } from "../agent/store.js";
 import { isOpen } from "../agent/work.js";
 import { isConversationId } from "../paths.js";
 import { useReads } from "../reads.js";
+import { inOrderOfTime } from "../timeline/rows.js";
 import { isMissing, useLiveQuery } from "./data.js";
 
 /** The ticket and its entries are read together, so `ticket.conversationSequence` fits the entries. */
@@ -23,14 +24,22 @@ export function ticketRequest(id) {
   return isConversationId(id) ? { conversationId: id, hasStream: isOpen(findWork(id)) } : { ticketId: id };
 }
 
-/** Adds earlier pages until they reach the entry `oldest`. @param {tickets.GetTicketResponse} newest @param {number} oldest */
+/** Returns the entry with the lowest sequence number. After a merge, that may not be the oldest. @param {tickets.GetTicketResponse} [page] */
+const firstStored = (page) => page?.entries.toSorted((one, other) => one.sequence - other.sequence)[0];
+
+/**
+ * Adds earlier pages until they reach the entry `oldest`. They never end among the copies of a merge, which newer messages can precede.
+ * @param {tickets.GetTicketResponse} newest @param {number} oldest
+ */
 export async function withEarlier(newest, oldest) {
   const ticketId = newest.ticket?.ticketId;
+  const lacksEarlier = (/** @type {tickets.TicketEntry | undefined} */ first) =>
+    first && (first.sequence > oldest || first.copiedFrom);
   let page = newest;
-  while (page.nextPageToken && (page.entries[0]?.sequence ?? 0) > oldest) {
-    const beforeSequence = page.entries[0]?.sequence;
-    const earlier = await connection.call("TicketService/GetTicket", { ticketId, beforeSequence });
-    page = { ...page, entries: [...earlier.entries, ...page.entries], nextPageToken: earlier.nextPageToken };
+  while (page.nextPageToken && lacksEarlier(firstStored(page))) {
+    const earlier = await connection.call("TicketService/GetTicket", { ticketId, pageToken: page.nextPageToken });
+    const entries = inOrderOfTime([...earlier.entries, ...page.entries]);
+    page = { ...page, entries, nextPageToken: earlier.nextPageToken };
   }
   return /** @type {Page} */ (page);
 }
@@ -42,7 +51,7 @@ export function useTicketPage(id) {
   async function load() {
     const newest = await read("TicketService/GetTicket", ticketRequest(id));
     // A new entry must not push one that the user may be reading out of the page.
-    range.oldest = Math.min(range.oldest, newest.entries[0]?.sequence ?? Infinity);
+    range.oldest = Math.min(range.oldest, firstStored(newest)?.sequence ?? Infinity);
     return withEarlier(newest, range.oldest);
   }
   const query = useLiveQuery(
@@ -55,7 +64,7 @@ export function useTicketPage(id) {
       ticket?.conversationIds.includes(id),
   );
   function showEarlier() {
-    range.oldest = (query.data?.entries[0]?.sequence ?? 1) - 1;
+    range.oldest = (firstStored(query.data)?.sequence ?? 1) - 1;
     query.reload();
   }
   const kept = /** @type {Page | undefined} */ (latest("TicketService/GetTicket", ticketRequest(id)));

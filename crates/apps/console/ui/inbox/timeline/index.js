@@ -117,6 +117,7 @@ function messageRow(row, message, context) {
   const delivery = deliveryOf(row, context);
   const after = [
     changeMark(entry),
+    entry?.publicElsewhere && html`<p class="xs medium">${t("publicElsewhere", { id: entry.copiedFrom })}</p>`,
     retraction && html`<p class="xs medium">${t(`retraction-${retraction}`)}</p>`,
     reaction &&
       html`<p class="reaction" role="img" aria-label=${t("reactedWith", { emoji: reaction })}>${excerpt(reaction, 16)}</p>`,

@@ -175,7 +175,8 @@ export function MailCard({ rowKey, startsOpen, moreItems, canReply, reading, ...
   const items = [...menuItems(props, canReply), ...moreItems];
   const badges = html`${mail.automatic && html`<span class="badge">${t("automaticMail")}</span>`}
     ${mail.fromParticipant && html`<span class="badge warn">${t("otherParticipant")}</span>`}
-    ${!entry.public && entry.actorKind === "ACTOR_KIND_CUSTOMER" && html`<span class="badge warn">${tickets("internal")}</span>`}
+    ${entry.publicElsewhere && html`<span class="badge warn">${t("publicElsewhere", { id: entry.copiedFrom })}</span>`}
+    ${!entry.public && !entry.publicElsewhere && entry.actorKind === "ACTOR_KIND_CUSTOMER" && html`<span class="badge warn">${tickets("internal")}</span>`}
     ${!isOpen && entry.recordedBy && html`<span class="badge outline">${recorderText(entry)}</span>`}
     ${entry.redactions > 0 && html`<span class="badge outline">${t("redacted")}</span>`}
     ${mail.forwarded && html`<span class="badge outline">${t("forwarded")}</span>`}

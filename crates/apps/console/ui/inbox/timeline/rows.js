@@ -29,6 +29,21 @@ const KINDS = { ACTOR_KIND_STAFF: "KIND_AGENT", ACTOR_KIND_CUSTOMER: "KIND_CUSTO
 /** @param {string} messageId */
 export const messageKey = (messageId) => `m ${messageId}`;
 
+/**
+ * Places the copies from merges by their time, as the server does within one page. The ticket's own entries keep their order.
+ * @param {tickets.TicketEntry[]} entries
+ */
+export function inOrderOfTime(entries) {
+  let latestOwnMs = 0;
+  const timed = entries
+    .toSorted((one, other) => one.sequence - other.sequence)
+    .map((entry) => {
+      if (!entry.copiedFrom) latestOwnMs = Math.max(latestOwnMs, Number(entry.wallMs));
+      return { entry, wallMs: entry.copiedFrom ? Number(entry.wallMs) : latestOwnMs };
+    });
+  return timed.sort((one, other) => one.wallMs - other.wallMs).map(({ entry }) => entry);
+}
+
 /** @param {tickets.TicketEntry} entry @returns {Row} */
 function entryRow(entry) {
   const { kind, wallMs, messageId, sequence, text, attachments: files, conversationId } = entry;
@@ -37,8 +52,13 @@ function entryRow(entry) {
     kind: KINDS[entry.actorKind] ?? "KIND_SYSTEM",
     text,
     files,
-    // A forwarded mail and a canceled reply are not public either.
-    isNote: !entry.public && !entry.mail && !entry.delivery && entry.actorKind !== "ACTOR_KIND_CUSTOMER",
+    // A forwarded mail, a canceled reply and a message from another customer's ticket are not public either.
+    isNote:
+      !entry.public &&
+      !entry.publicElsewhere &&
+      !entry.mail &&
+      !entry.delivery &&
+      entry.actorKind !== "ACTOR_KIND_CUSTOMER",
     conversationId,
     conversationSequence: Number(entry.conversationSequence),
   };

@@ -37,7 +37,11 @@ export function unreadRows(rows, user, seen, sinceMs) {
   const answeredAt = rows.findLastIndex(
     (row) => isReply(row) && !row.entry?.copiedFrom && Number(row.wallMs) < sinceMs,
   );
-  return rows.slice(answeredAt + 1).filter((row) => needsReading(row, user) && !covers(seen, row));
+  // A merge can bring an older message after that reply.
+  const answered = rows[answeredAt]?.entry?.sequence ?? Infinity;
+  const isOpen = (/** @type {Row} */ { entry }, /** @type {number} */ at) =>
+    at > answeredAt || (entry?.sequence ?? 0) > answered;
+  return rows.filter((row, at) => isOpen(row, at) && needsReading(row, user) && !covers(seen, row));
 }
 
 /** Returns the position that also covers a row. @param {Position | null} position @param {Row} row @returns {Position} */

@@ -9,11 +9,12 @@ import { toast } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
-import { cellNames } from "../../lib/names.js";
+import { agentName, cellNames } from "../../lib/names.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
 import { checkToml, useRouting } from "./config.js";
 import { diffRows } from "./diff.js";
 import { t } from "./messages.js";
+import { withSuccessors } from "./successors.js";
 
 /**
  * @typedef {object} Proposal
@@ -69,13 +70,13 @@ function ConflictDialog({ base, onRebase, onClose }) {
 
 /** @param {Proposal} proposal */
 async function apply({ base, toml, revertTo, onApplied }) {
-  const [request, options] = [
-    { requestId: newId(), expectedVersion: base.version },
-    { timeoutMs: 15_000, patienceMs: 40_000 },
-  ];
-  const { version, errors, pendingCells } = revertTo
-    ? await connection.call("ClusterService/RevertRoutingConfig", { ...request, toVersion: revertTo }, options)
-    : await connection.call("ClusterService/ApplyRoutingConfig", { ...request, toml }, options);
+  const options = { timeoutMs: 15_000, patienceMs: 40_000 };
+  const { version, errors, pendingCells } = await withSuccessors(toml, (moveTickets) => {
+    const request = { requestId: newId(), expectedVersion: base.version, moveTickets };
+    return revertTo
+      ? connection.call("ClusterService/RevertRoutingConfig", { ...request, toVersion: revertTo }, options)
+      : connection.call("ClusterService/ApplyRoutingConfig", { ...request, toml }, options);
+  });
   if (errors.length > 0) throw new ApiError({ message: errors.map(describeError).join("; ") });
   if (pendingCells.length > 0) toast(t("appliedPartly", { version, cells: cellNames(pendingCells) }), "accent");
   else toast(t("applied", { version }));
@@ -94,12 +95,17 @@ function ReviewDialog(props) {
       setRefused(error.reason === "ROUTING_CONFIG_VERSION_STALE");
       throw error;
     });
-  return html`<${Dialog} wide title=${title} description=${t("reviewText")} submitLabel=${t("apply")}
+  // An earlier version lacks the people who were invited since.
+  const removed = check.data?.removedAgents ?? [];
+  const count = removed.length;
+  return html`<${Dialog} wide title=${title} description=${t("reviewText")} danger=${count > 0}
+    submitLabel=${count > 0 ? t("applyAndRemoveAgents", { count }) : t("apply")}
     disabled=${check.data?.errors.length !== 0} onSubmit=${submit} onClose=${onClose}>
     ${whenLoaded(
       check,
       ({ errors, warnings, changes }) => html`
         <${Findings} tone="bad" title=${t("cannotApply")} lines=${errors.map(describeError)} />
+        <${Findings} tone="warn" title=${t("removesAgents", { count })} lines=${removed.map((id) => agentName(id))} />
         <${Findings} tone="warn" title=${t("warnings")} lines=${warnings} />
         <${Findings} tone="accent" title=${t("effect")} lines=${changes} />`,
     )}

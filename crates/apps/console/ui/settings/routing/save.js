@@ -10,6 +10,7 @@ import { refreshNames } from "../../lib/names.js";
 import { editToml, entryName, loadRouting } from "./config.js";
 import { durationText } from "./duration.js";
 import { t } from "./messages.js";
+import { withSuccessors } from "./successors.js";
 
 /** @typedef {import("../../components/draft.js").Change} Change */
 /** @typedef {import("./config.js").Routing} Routing */
@@ -80,12 +81,12 @@ export async function saveRouting(edit, form = { root: [], fields: [] }) {
     const latest = await loadRouting();
     const toml = await editToml(latest.toml, edit(latest.config, latest));
     if (toml === latest.toml) return undefined;
-    const request = { requestId: newId(), expectedVersion: latest.version, toml };
-    const response = await connection
-      .call("ClusterService/ApplyRoutingConfig", request, { timeoutMs: 15_000, patienceMs: 40_000 })
-      .catch((error) => {
-        if (error.reason !== "ROUTING_CONFIG_VERSION_STALE" || attempt === ATTEMPTS_MAX) throw error;
-      });
+    const response = await withSuccessors(toml, (moveTickets) => {
+      const request = { requestId: newId(), expectedVersion: latest.version, toml, moveTickets };
+      return connection.call("ClusterService/ApplyRoutingConfig", request, { timeoutMs: 15_000, patienceMs: 40_000 });
+    }).catch((error) => {
+      if (error.reason !== "ROUTING_CONFIG_VERSION_STALE" || attempt === ATTEMPTS_MAX) throw error;
+    });
     if (response?.errors.length) throw refusal(response.errors, form);
     if (!response) continue;
     // The save has succeeded even if this fails.

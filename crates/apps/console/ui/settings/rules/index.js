@@ -1,6 +1,6 @@
 // The lists of rules and of macros. Each list is stored as a whole, with one revision.
 
-import { confirmAction, showDialog } from "../../components/form-dialogs.js";
+import { ask, confirmAction, showDialog } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
 import { Menu } from "../../components/menu.js";
@@ -26,10 +26,30 @@ import { UNITS, actionTexts, conditionsText, targets, triggerText } from "./word
 /** @typedef {{entries: Stored[], revision: Int64, problems: Record<string, string>}} Listing */
 /** @typedef {{read: () => Promise<Listing>, write: (entries: Entry[], revision: Int64) => Promise<unknown>}} Source */
 
+/** Stores the rules. It asks first if a time rule would run on waiting tickets at once. @type {Source["write"]} */
+async function writeRules(rules, revision) {
+  const write = (confirmBacklog = false) =>
+    connection.call("RuleService/SetRules", { requestId: newId(), rules, revision, confirmBacklog });
+  return write().catch(async (error) => {
+    if (error.metadata?.cause !== "backlog") throw error;
+    const { count } = error.metadata;
+    const title = count ? t("backlogTitle", { count: Number(count) }) : t("backlogUnknown");
+    await ask({
+      title,
+      description: t("backlogText"),
+      submitLabel: t("backlogRun"),
+      danger: true,
+      initial: {},
+      fields: [],
+    });
+    return write(true);
+  });
+}
+
 /** @type {Source} */
 const RULES = {
   read: () => connection.call("RuleService/ListRules", {}).then(({ rules, ...rest }) => ({ entries: rules, ...rest })),
-  write: (rules, revision) => connection.call("RuleService/SetRules", { requestId: newId(), rules, revision }),
+  write: writeRules,
 };
 /** @type {Source} */
 const MACROS = {
