@@ -252,7 +252,7 @@ test("removing a queue asks where its tickets go, and supervisors learn of those
 }) => {
   const queue = `gone-${newId().slice(0, 6)}`;
   // No agent has all of these skills, and the overflow comes too late to show them the queue.
-  const skills = "skills = { account = 5, travel = 5, leisure = 5 }\nlanguages = { de = 5, zh = 5 }";
+  const skills = "skills = { account = 5, travel = 5, leisure = 5 }";
   await extendRoutingConfig(
     cluster.api,
     `[queue.${queue}]\n${skills}\noverflow = [{ after = "10m", any_agent = true }]\n`,
