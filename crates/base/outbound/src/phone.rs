@@ -16,7 +16,7 @@ use platform::Compute;
 /// The length of a number with its calling code.
 const DIGITS: RangeInclusive<usize> = 7..=15;
 /// From this length, a foreign number without any prefix counts as international.
-const BARE_INTERNATIONAL_DIGITS_MIN: usize = 11;
+pub const BARE_INTERNATIONAL_DIGITS_MIN: usize = 11;
 /// The calling codes with a national prefix that carriers omit from a caller's number.
 const OMITTED_PREFIX_CODES: &[u16] = &[1, 7, 55, 86, 91];
 /// The kinds of number, with the costly ones first because ranges can overlap.

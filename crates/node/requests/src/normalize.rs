@@ -51,7 +51,9 @@ pub fn open(mut request: OpenRequest) -> OpenRequest {
     request
 }
 
-/// Returns the normal form of a customer ID, which depends on its shape:
+/// Returns the normal form of a customer ID that the company assigns, such as the subject of a JWT.
+/// The services convert an address on any other channel by its account, and this function leaves
+/// their results unchanged.
 ///
 /// - An email address loses its ASCII capitals, and its domain is written in Unicode instead of
 ///   Punycode.

@@ -13,7 +13,7 @@ use proto_api::v1::Refusal;
 use records::{Order, Scan, Txn};
 use requests::customer_records::{TOMBSTONE, identity_id};
 
-use crate::{Address, Entity, Store, Transaction};
+use crate::{Address, AddressForm, Entity, Store, Transaction};
 
 /// The kind of the record that `customers` keeps while it erases someone.
 pub const ERASURE_JOB: &str = "customer_erasure";
@@ -89,14 +89,20 @@ pub struct IdentitySearch {
     pub missing: BTreeSet<String>,
     /// The identities that were found, by hash.
     pub found: BTreeMap<String, Address>,
+    /// The accounts whose identities can have been erased under another spelling, with their forms.
+    pub forms: BTreeMap<String, AddressForm>,
 }
 
 impl IdentitySearch {
-    /// Keeps an identity if it has one of the missing hashes.
+    /// Keeps each spelling of an identity that has one of the missing hashes.
     pub fn consider(&mut self, identity: Address) {
-        let hash = identity_id(&identity.account, &identity.customer);
-        if self.missing.remove(&hash) {
-            self.found.insert(hash, identity);
+        let Address { account, customer } = identity;
+        let form = self.forms.get(&account).copied().unwrap_or(AddressForm::CompanyId);
+        for customer in form.spellings(&customer) {
+            let hash = identity_id(&account, &customer);
+            if self.missing.remove(&hash) {
+                self.found.insert(hash, Address { account: account.clone(), customer });
+            }
         }
     }
 

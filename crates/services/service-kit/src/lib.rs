@@ -10,6 +10,7 @@
 
 mod access;
 mod account_records;
+pub mod address_form;
 mod addresses;
 pub mod agent_plans;
 mod api;
@@ -38,6 +39,7 @@ mod fence;
 mod first_name;
 mod former_periods;
 mod given_addresses;
+mod identities;
 mod idle;
 pub mod kinds;
 mod links;
@@ -110,6 +112,7 @@ use requests::errors::{field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use address_form::AddressForm;
 pub use addresses::{AddressBook, Addresses, AdvertisedOrigin, SiteAddress};
 pub use api::ApiClient;
 pub use breaker::CircuitBreaker;

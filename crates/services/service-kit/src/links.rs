@@ -277,7 +277,7 @@ impl Registry {
 pub struct Address {
     /// The channel account.
     pub account: String,
-    /// The customer's ID on that account, normalized as in `OpenRequest.customer`.
+    /// The customer's ID on that account. See [`crate::ServiceContext::identity`].
     pub customer: String,
 }
 

@@ -86,6 +86,14 @@ impl<T> Run<T> {
         entries.sort_by(|a, b| b.0.cmp(&a.0));
         Self { entries: entries.into(), frontier: String::new() }
     }
+
+    /// Joins runs that have different rows of one list, as far as all of them have been read.
+    pub fn union(mut runs: Vec<Self>) -> Self {
+        let frontier = runs.iter().map(|run| run.frontier.clone()).max().unwrap_or_default();
+        let all = std::iter::from_fn(|| pop_highest(&mut runs));
+        let entries = all.take_while(|(position, _)| *position >= frontier).collect();
+        Self { entries, frontier }
+    }
 }
 
 /// Returns a position that sorts in the opposite order, for a list that ascends. `text` is ASCII.
