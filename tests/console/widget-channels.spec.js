@@ -4,7 +4,7 @@ import { readFile, writeFile } from "node:fs/promises";
 
 import { extendRoutingConfig } from "./support/cluster.js";
 import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
-import { identitySigner, logInAgent, openWidget, send, transcript } from "./support/widget.js";
+import { addFile, identitySigner, logInAgent, openWidget, send, transcript } from "./support/widget.js";
 
 const PHONE = { viewport: { width: 375, height: 667 }, isMobile: true, hasTouch: true };
 const texts = (widget) => transcript(widget).locator(".message-text");
@@ -197,14 +197,14 @@ test("outside opening hours, a customer leaves a message and gets mail after con
   await addChannel(cluster, team, "mailbox");
   const address = `kim-${newId().slice(0, 6)}@example.com`;
   const received = () => mailsTo(cluster, address);
-  const widget = await openWidget(page, cluster, team.account, { email: address });
+  const widget = await openWidget(page, cluster, team.account);
   await send(widget, "My suitcase is missing.");
   await expect(widget.getByRole("status")).toContainText("Your message waits until we answer it");
   const [{ conversationId, asynchronous }] = await openIn(cluster, team.queue);
   expect(asynchronous).toBe(true);
 
   await button(widget, "Get the answer by email").click();
-  await expect(widget.getByLabel("Email address")).toHaveValue(address);
+  await widget.getByLabel("Email address").fill(address);
   await expectAccessible(page, "widget-email-form");
   await button(widget, "Send link").click();
   await expect(widget.getByText(`follow the link that we sent to ${address}`)).toBeVisible();
@@ -402,4 +402,89 @@ test("the help center takes a request, shows it to its sender only, and mails on
   await expect(stranger.getByText("ليست لديك طلبات بعد.")).toBeVisible();
   await expect(stranger.locator("html")).toHaveAttribute("dir", "rtl");
   await store({ enabled: true, appearance });
+});
+
+/** Stores the settings of a team's widget. */
+async function storeWidget({ api }, { account }, changes) {
+  const { revision, settings } = await api("WidgetService/GetWidgetSettings", { account });
+  const request = { requestId: newId(), account, revision, settings: { ...settings, enabled: true, ...changes } };
+  await api("WidgetService/SetWidgetSettings", request);
+}
+
+/** Follows the link that an address has received. */
+async function confirmAddress(cluster, address) {
+  await expect.poll(() => mailsTo(cluster, address)).toContain("/confirm-email");
+  const token = (await mailsTo(cluster, address)).match(/confirm-email\S*#(\S+)/)[1];
+  await cluster.api("TicketService/ConfirmEmail", { token });
+}
+
+const ticketsIn = async ({ api }, { account }) =>
+  (await api("TicketService/ListTickets", { filter: { account } })).tickets;
+
+test("two people use the contact form in one browser", async ({ page, cluster, team }) => {
+  await addChannel(cluster, team, "mailbox");
+  await storeWidget(cluster, team, { helpCenter: true, appearance: { texts: { en: { title: team.account } } } });
+  await expect.poll(async () => (await fetch(`${cluster.url}/help`)).text()).toContain(team.account);
+  const addressOf = (name) => `${name.toLowerCase()}-${team.account}@example.com`;
+
+  for (const name of ["Ann", "Bob"]) {
+    await page.goto(`${cluster.url}/help/contact`);
+    await expect(page.getByLabel("Email address")).toHaveValue("");
+    await page.getByLabel("Your name").fill(name);
+    await page.getByLabel("Email address").fill(addressOf(name));
+    await page.getByLabel("How can we help?").fill(`The question of ${name}`);
+    await addFile(page, file(`${name}.txt`, name.repeat(500)));
+    await button(page, "Send request").click();
+    await expect(page.getByText(`follow the link that we sent to ${addressOf(name)}`)).toBeVisible();
+    await expect(page.getByRole("log")).toContainText(`${name}.txt`);
+    await confirmAddress(cluster, addressOf(name));
+  }
+
+  await page.getByRole("link", { name: "My requests" }).click();
+  await expect(page.getByRole("button", { name: /The question of/ })).toHaveText([/Bob/]);
+  const routes = async () =>
+    (await ticketsIn(cluster, team)).map(({ subject, replyEmail, reach }) => [subject, replyEmail, reach]).sort();
+  await expect
+    .poll(routes)
+    .toEqual(["Ann", "Bob"].map((name) => [`The question of ${name}`, addressOf(name), "REACH_EMAIL"]));
+  await storeWidget(cluster, team, { helpCenter: false });
+});
+
+test("the address of a message that nobody is ready for gets its link from the queue's mailbox", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const account = await addChannel(cluster, team, "mailbox");
+  const address = `kim-${newId().slice(0, 6)}@example.com`;
+  const widget = await openWidget(page, cluster, team.account, { appearance: { askEmail: true } });
+  await widget.getByLabel("Email address").fill(address);
+  await send(widget, "My suitcase is missing.");
+
+  await expect(widget.getByText(`follow the link that we sent to ${address}`)).toBeVisible();
+  const sent = async () => (await cluster.api("SimulatorService/ListSimulatedMessages", { account, address })).messages;
+  await expect.poll(sent).toHaveLength(1);
+  await expect.poll(() => ticketsIn(cluster, team)).toMatchObject([{ replyEmail: address }]);
+});
+
+test("a customer is asked for a consent that was added while they wrote", async ({ page, cluster, team }) => {
+  const { account } = team;
+  const widget = await openWidget(page, cluster, account);
+  await button(widget, "Start a conversation").or(button(widget, "Leave a message")).click();
+  await widget.locator("textarea").fill("My suitcase is missing.");
+  await storeWidget(cluster, team, { appearance: { consent: "I agree" } });
+  const shown = async () => (await cluster.api("WidgetService/GetWidget", { account })).appearance.consent;
+  await expect.poll(shown).toBe("I agree");
+  await widget.locator("textarea").press("Enter");
+
+  await expect(widget.getByText("Please complete this form to continue.")).toBeVisible();
+  await expectAccessible(page, "widget-consent-again");
+  expect(await openIn(cluster, team.queue)).toEqual([]);
+  await widget.getByLabel("I agree").check();
+  await button(widget, "Continue the conversation").click();
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  await expect(texts(widget)).toContainText(["My suitcase is missing."]);
+  const [{ conversationId }] = await openIn(cluster, team.queue);
+  const { details } = await cluster.api("WidgetService/GetVisitorDetails", { conversationId });
+  expect(details.form.consent).toBe("I agree");
 });

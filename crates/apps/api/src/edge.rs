@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use cell_handlers::{CellLocator, StatsSource};
 use platform::{Tracer, WallClock};
-use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, RecordReplica};
+use ports::{ClusterAdmin, ClusterInfo, Consents, LeaderClient, NodeAdmin, RecordReplica};
 use requests::methods::{Handlers, MethodTable};
 use requests::metrics::RpcMetrics;
 
@@ -60,6 +60,8 @@ pub struct EdgeDeps {
     pub cluster_admin: Arc<dyn ClusterAdmin>,
     /// Handles operator requests that target a single node.
     pub node_admin: Arc<dyn NodeAdmin>,
+    /// Checks and records the consents of visitors.
+    pub consents: Arc<dyn Consents>,
     /// Provides real-time statistics.
     pub stats_source: Arc<dyn StatsSource>,
     /// Maps customers and agents to cells.

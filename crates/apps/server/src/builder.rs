@@ -582,6 +582,7 @@ async fn serve_clients(
         cluster: cluster.clone(),
         cluster_admin: aggregator.clone(),
         node_admin: Arc::new(services.node_admin.clone()),
+        consents: features.consents.clone(),
         stats_source,
         locator: Arc::new(shard_map.with_control_sync(services.control_sync.clone())),
         streams: services.streams.clone(),

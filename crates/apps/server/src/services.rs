@@ -28,6 +28,7 @@ pub(crate) struct Services {
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
     pub(crate) tickets: tickets::Ports,
+    pub(crate) consents: Arc<dyn ports::Consents>,
     files: Arc<dyn ports::FileDescriptions>,
     pub(crate) addresses: addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
@@ -85,7 +86,7 @@ pub(crate) async fn start(
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
-    let console = web_console::register(context, &mut registry, node, widgets);
+    let console = web_console::register(context, &mut registry, node, widgets.clone());
     desk::register(context, &mut registry, staff.clone());
     team_chat::register(context, &mut registry, staff.clone());
     wallboard::register(context, &mut registry);
@@ -127,6 +128,7 @@ pub(crate) async fn start(
         authenticator,
         audit,
         tickets,
+        consents: widgets,
         files,
         addresses,
         console,

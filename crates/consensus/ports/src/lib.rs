@@ -42,7 +42,7 @@ pub use queue_tickets::QueueTickets;
 pub use record_store::{RecordReplica, RecordStore, read_records};
 pub use scope::{LeaderReads, ReadMode, Scope, catch_up};
 pub use security::{
-    AuditEvent, AuditLog, Authenticator, Caller, ConversationPrivacy, FileDescriptions,
+    AuditEvent, AuditLog, Authenticator, Caller, Consents, ConversationPrivacy, FileDescriptions,
 };
 pub use state_machine::{
     DiskRecords, Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,

@@ -126,6 +126,24 @@ pub trait FileDescriptions: Send + Sync {
     ) -> Result<(), Refusal>;
 }
 
+/// Knows what a visitor must agree to before a conversation.
+#[async_trait::async_trait]
+pub trait Consents: Send + Sync {
+    /// Checks the text that a visitor has agreed to, from the local replica. Returns false if the
+    /// account asks for no consent.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` if the account asks for a consent to another text.
+    fn check(&self, account: &str, text: &str) -> Result<bool, Refusal>;
+
+    /// Stores a consent with a conversation, unless that has one.
+    ///
+    /// # Errors
+    /// Returns a failure to reach the conversation's cell.
+    async fn record(&self, account: &str, conversation_id: &str, text: &str)
+    -> Result<(), Refusal>;
+}
+
 /// Extends a ticket's privacy to its conversations, which keep the queue in which they ended.
 #[async_trait::async_trait]
 pub trait ConversationPrivacy: Send + Sync {

@@ -150,6 +150,7 @@ pub use links::{
     TrainingTitles, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use links::{AddressHolder, AddressUse, ListedTicket};
+pub use links::{CONFIRMATION_THREAD_PREFIX, MailboxChoices, SendingMailbox};
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};
 pub use opening_hours::BusinessTime;

@@ -28,8 +28,9 @@ mod workforce;
 
 pub use calls::{CallFacts, Calls, caller_label};
 pub use channels::{
-    ChannelInfo, Channels, CodeMessage, MessageFile, NewRequest, OutboxMail, OutboxMessage,
-    Purpose, STAFF_THREAD_PREFIX, VERIFICATION_CODE_PREFIX,
+    CONFIRMATION_THREAD_PREFIX, ChannelInfo, Channels, CodeMessage, MailboxChoices, MessageFile,
+    NewRequest, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, SendingMailbox,
+    VERIFICATION_CODE_PREFIX,
 };
 pub use history::{
     Dimension, History, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionWaits,
@@ -121,6 +122,8 @@ pub struct Links {
     pub reply_sources: Hook<dyn ReplySources>,
     /// A hook of `tickets`. Without it, no conversation has a call.
     pub calls: Hook<dyn Calls>,
+    /// A hook of `channels`. Without it, no admin has chosen the mailbox of a chat.
+    pub mailbox_choices: Hook<dyn MailboxChoices>,
     /// A hook of `coaching`. Without it, scorecards have no adherence.
     pub schedules: Hook<dyn Schedules>,
     /// A hook of `coaching`. Without it, no schedule has the title of a training.

@@ -32,13 +32,23 @@ impl Edge {
         let mut request = normalize::open(request.clone());
         // The token determines the customer, and so the cell. The leader refuses any caller that
         // may act for no customer.
-        if let Ok(access) = CustomerAccess::of(call.principal.as_deref()) {
+        let access = CustomerAccess::of(call.principal.as_deref()).ok();
+        if let Some(access) = access {
             request = access.bind_open(request)?;
         }
         let request = &request;
         validate::open(request)?;
+
+        // A company's backend asks its customers by itself.
+        let consents = &self.0.consents;
+        let is_visitor = matches!(access, Some(CustomerAccess::Only(_)));
+        let has_consented = is_visitor && consents.check(&request.account, &request.consent)?;
+
         let cell = self.locator().cell_for_customer(&request.account, &request.customer)?;
         let mut opened = self.forward(cell.0, request, call).await?;
+        if has_consented {
+            consents.record(&request.account, &opened.conversation_id, &request.consent).await?;
+        }
         opened.endpoints = self.cluster().endpoints();
         Ok(opened)
     }

@@ -122,6 +122,17 @@ pub(crate) fn remote_endpoint() -> Endpoint {
     Endpoint { site: "sha".into(), node: "sha-n1".into(), address: "127.0.0.1:7402".into() }
 }
 
+#[async_trait::async_trait]
+impl ports::Consents for FakeDeps {
+    fn check(&self, _: &str, _: &str) -> Result<bool, Refusal> {
+        Ok(false)
+    }
+
+    async fn record(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
 impl ClusterInfo for FakeDeps {
     fn endpoints(&self) -> Vec<Endpoint> {
         vec![remote_endpoint()]
@@ -251,6 +262,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         cluster: fake.clone(),
         cluster_admin: fake.clone(),
         node_admin: fake.clone(),
+        consents: fake.clone(),
         stats_source: fake.clone(),
         compute: platform::Compute::inline(),
         locator,

@@ -30,7 +30,14 @@ struct ShowArgs {
 
 async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
     let request = api::GetWidgetSettingsRequest { account: args.account };
-    conn.show(request, |found| out!("{}", settings_table(found.settings.unwrap_or_default()))).await
+    conn.show(request, |found| {
+        out!("{}", settings_table(found.settings.unwrap_or_default()));
+        if found.needs_mailbox {
+            let names = found.mailboxes.join("|");
+            eprintln!("No answer is mailed until you choose its sender with --mailbox {names}");
+        }
+    })
+    .await
 }
 
 fn settings_table(settings: api::WidgetSettings) -> String {
@@ -42,6 +49,7 @@ fn settings_table(settings: api::WidgetSettings) -> String {
         ("enabled", settings.enabled.to_string()),
         ("origins", settings.allowed_origins.join(",")),
         ("help-center", settings.help_center.to_string()),
+        ("mailbox", settings.mailbox),
         ("accent", appearance.color),
         ("logo", (!appearance.logo.is_empty()).to_string()),
         ("ask-name", appearance.ask_name.to_string()),
@@ -82,6 +90,10 @@ struct SetArgs {
     /// Whether the help center prefers this widget for its name, logo and contact form.
     #[arg(long, value_name = "BOOL", group = "changes")]
     help_center: Option<bool>,
+    /// Mailbox that sends answers by email if there are several, and the ticket's queue has none of
+    /// its own. An empty value removes the choice.
+    #[arg(long, value_name = "ACCOUNT", group = "changes")]
+    mailbox: Option<String>,
     /// Accent color, such as `#3355ff`. An empty value selects the default.
     #[arg(long, value_name = "COLOR", group = "changes")]
     accent: Option<String>,
@@ -136,6 +148,7 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let mut settings = current.settings.unwrap_or_default();
     assign(&mut settings.enabled, args.enabled);
     assign(&mut settings.help_center, args.help_center);
+    assign(&mut settings.mailbox, args.mailbox);
     assign(&mut settings.allowed_origins, args.origins);
     settings.allowed_origins.retain(|origin| !origin.is_empty());
     let appearance = settings.appearance.get_or_insert_default();

@@ -121,20 +121,28 @@ function hasLeft({ ticket, work }) {
   return ticket?.source === "TICKET_SOURCE_OFFLINE_MESSAGE" && ticket.conversationIds.length === 1;
 }
 
+/** Says what becomes of a reply that a visitor does not read. @param {tickets.Ticket} ticket @param {boolean} mayBeThere */
+function reachText({ reach, replyEmail: address, linkWithheld }, mayBeThere) {
+  if (reach === "REACH_UNSPECIFIED" || reach === "REACH_CHANNEL") return "";
+  if (reach === "REACH_EMAIL_UNCONFIRMED" && linkWithheld) return t("linkWithheld", { address });
+  if (reach !== "REACH_WIDGET_ONLY") return t(reach, { address });
+  if (address) return t("noMailbox", { address });
+  return t(mayBeThere ? "onlyInChat" : reach);
+}
+
 /**
  * Says that a visitor is not in a live chat, and whether a reply can still reach them.
  * @param {{item: import("./ticket/page.js").Item}} props
  */
 export function VisitorAway({ item }) {
   const { ticket, work } = item;
-  const { reach = "REACH_UNSPECIFIED", replyEmail: address = "" } = ticket ?? {};
+  const reach = ticket?.reach;
   // The wrap-up says how the chat has ended, and takes no reply.
   if (work && shownStage(work) === "wrapUp") return null;
   const isChat = !ticket || ticket.channel === "TICKET_CHANNEL_CHAT";
   const mayBeThere = isChat && !hasLeft(item);
   const isReachable = reach === "REACH_EMAIL" || reach === "REACH_CHANNEL";
-  const key = mayBeThere && reach === "REACH_WIDGET_ONLY" ? "onlyInChat" : reach;
-  const consequence = key !== "REACH_UNSPECIFIED" && key !== "REACH_CHANNEL" && t(key, { address });
+  const consequence = ticket && reachText(ticket, mayBeThere);
   if (!isChat && !consequence) return null;
   return html`<div class="banner channel-warning ${isReachable ? "neutral" : "warn"}" role="status">
     ${icon(isReachable ? "mail" : mayBeThere ? "info" : "log-out")}

@@ -11,6 +11,7 @@ import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../lib/i18n.js";
+import { accountName } from "../lib/names.js";
 import { html, useRef, useState } from "../lib/preact.js";
 import { accountsOf, defaultQueue, ensureAccount, queueField, queueOf } from "./channels/accounts.js";
 import { loadRouting } from "./routing/config.js";
@@ -21,7 +22,7 @@ import { WidgetPreview } from "./widget/preview.js";
 import { Questions, Translations } from "./widget/questions.js";
 
 /** @typedef {Input<widget.WidgetSettings> & {queue: string}} Values */
-/** @typedef {{settings: Values, revision: Int64, config: unknown}} Loaded */
+/** @typedef {{settings: Values, revision: Int64, config: unknown, mailboxes: string[], needsMailbox: boolean}} Loaded */
 /** @typedef {import("../components/draft.js").Draft} Draft */
 /** @typedef {{account?: string, onDone: (account: string) => void, onContinue?: () => void}} FormProps */
 
@@ -41,7 +42,7 @@ export function TryWidgetLink({ account }) {
 /** A widget that was never saved is turned on by its first save. @param {string} [account] @returns {Promise<Loaded>} */
 async function load(account) {
   const [{ config }, stored] = await Promise.all([loadRouting(), account ? loadWidget(account) : undefined]);
-  const { settings, revision = "0" } = stored ?? {};
+  const { settings, revision = "0", mailboxes = [], needsMailbox = false } = stored ?? {};
   // A color input cannot be empty.
   const color = settings?.appearance?.color || DEFAULT_COLOR;
   const texts = revision === "0" ? { en: { title: connection.info.peek()?.companyName } } : settings?.appearance?.texts;
@@ -50,6 +51,8 @@ async function load(account) {
   return {
     config,
     revision,
+    mailboxes,
+    needsMailbox,
     settings: { ...settings, enabled: revision === "0" || settings?.enabled, appearance, queue },
   };
 }
@@ -69,8 +72,11 @@ function textFields(tag) {
   };
 }
 
-/** @param {unknown} config */
-function formFields(config) {
+/** @param {string} account @returns {import("../components/draft.js").Option} */
+const mailboxOption = (account) => [account, accountName(account)];
+
+/** @param {Loaded} loaded */
+function formFields({ config, mailboxes, needsMailbox }) {
   /** @type {import("../components/draft.js").Option[]} */
   const corners = [
     [RIGHT, t("right")],
@@ -90,6 +96,10 @@ function formFields(config) {
       field("allowedOrigins", t("sites"), { kind: "lines", hint: t("sitesHint"), attributes: sites }),
       queueField(config, t("queue")),
     ],
+    mailbox: field("mailbox", t("mailbox"), {
+      options: [["", t(needsMailbox ? "chooseMailbox" : "queueMailbox")], ...mailboxes.map(mailboxOption)],
+      hint: t("mailboxHint"),
+    }),
     enabled: field("enabled", t("enabled"), { kind: "flag" }),
     helpCenter: field("helpCenter", t("helpCenterPreferred"), { kind: "flag" }),
     contact: [
@@ -168,11 +178,11 @@ function Editor({ account, initial, onDone, onContinue }) {
   // If storing the settings fails after the account was created, the next attempt must not create another.
   const id = useRef(account);
   const [language, setLanguage] = useState(consoleLanguage.value);
-  const fields = formFields(initial.config);
+  const fields = formFields(initial);
   const texts = Object.keys(LANGUAGES).map(textFields);
   const groups = [
     { title: t("look"), fields: fields.look },
-    { title: t("site"), fields: [...fields.site, fields.enabled] },
+    { title: t("site"), fields: [...fields.site, fields.mailbox, fields.enabled] },
     { title: t("helpCenter"), fields: [fields.helpCenter] },
     { title: t("preChat"), fields: [...fields.contact, fields.questions, ...fields.consent] },
     { title: t("texts"), fields: texts.flatMap(({ own, translations }) => [...own, translations]) },
@@ -214,6 +224,8 @@ function Editor({ account, initial, onDone, onContinue }) {
     <${Part} title=${t("look")}><div class="pair"><${Controls} fields=${fields.look} draft=${draft} /></div><//>
     <${Part} title=${t("site")}>
       <${Controls} fields=${fields.site} draft=${draft} />
+      ${initial.needsMailbox && !draft.values.mailbox && html`<p class="banner warn" role="status">${icon("mail")}${t("needsMailbox")}</p>`}
+      ${initial.mailboxes.length > 1 && html`<${Controls} fields=${[fields.mailbox]} draft=${draft} />`}
       ${exists && !isInSetup() && html`<${Controls} fields=${[fields.enabled]} draft=${draft} />`}
       ${!isInSetup() && !draft.values.enabled && html`<p class="muted">${t("disabledText")}</p>`}
       ${!exists && html`<p class="muted">${t("codeFollows")}</p>`}

@@ -15,6 +15,7 @@ import {
   catchFocus,
   extras,
   icon,
+  preChat,
   waitText,
 } from "./parts.js";
 import { isIdentityRefused } from "./session.js";
@@ -147,6 +148,7 @@ export function Chat({ session, onBack, onRestart }) {
   const [summary, typist, refusal] = [conversation.summary.value, conversation.typist.value, outbox.refusal.value];
   const bot = conversation.isWithBot.value ? botParts.value : undefined;
   const history = more?.historyParts.value;
+  const form = session.needsForm.value ? preChat.value : undefined;
   const canWrite = !conversation.hasEnded.value || !!conversation.ticketId.value;
   // Without a composer, the customer cannot shorten a message.
   const isRefusalObsolete = !canWrite && refusal?.reason === "MESSAGE_TOO_LARGE";
@@ -169,6 +171,7 @@ export function Chat({ session, onBack, onRestart }) {
             <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
           </div>`
         }
+        ${form && html`<${form.Again} session=${session} />`}
         ${bot && html`<${bot.BotChoices} session=${session} />`}
         ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
         ${history && html`<${history.TicketFooter} session=${session} />`}
@@ -190,6 +193,7 @@ export function Chat({ session, onBack, onRestart }) {
       }
       ${
         canWrite &&
+        !form &&
         (more && !conversation.hasEnded.value && confirmingId === summary?.conversationId
           ? html`<${more.ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
           : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)

@@ -48,6 +48,7 @@ function StartForm({ session, onStart }) {
     event.preventDefault();
     form?.keep(session, event.currentTarget);
     if (!isOngoing) conversation.select("");
+    if (session.needsForm.peek()) form?.resume(session);
     session.outbox.refusal.value = undefined;
     onStart();
   }

@@ -80,7 +80,10 @@ export class Outbox {
       for (let entry = next(); entry; entry = next()) await this.#send(entry);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      if (REFUSAL.test(error.reason) || error.metadata.budget) this.#returnToComposer(error);
+      // The messages wait here until the customer has agreed.
+      if (error.metadata.field === "consent")
+        this.hasFailed.value = !(await this.#session.askAgain().catch(() => false));
+      else if (REFUSAL.test(error.reason) || error.metadata.budget) this.#returnToComposer(error);
       else this.hasFailed.value = true;
     } finally {
       this.#isSending = false;
@@ -106,7 +109,7 @@ export class Outbox {
       } else if (introduction) {
         ({ conversationId } = await connection.call(
           "ConversationService/Open",
-          { ...message, ...introduction },
+          { ...message, ...introduction, ...this.#session.consent() },
           options,
         ));
       } else await connection.call("ConversationService/Send", { ...message, conversationId }, options);

@@ -11,6 +11,7 @@ import { load, save, storedSignal } from "../lib/storage.js";
 import { Conversation } from "./conversation.js";
 import { account, options } from "./host.js";
 import { Outbox } from "./outbox.js";
+import { preChat, refreshWidget, widget } from "./parts.js";
 
 const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 /** The age at which an anonymous visitor's token is renewed, so that it outlives the retirement of an older key. */
@@ -59,6 +60,8 @@ export class Session {
   signal = this.#stop.signal;
   /** True if the token comes from a resume link, and reaches only one conversation. */
   isResumed = false;
+  /** True if the server has refused the pre-chat form, or missed it, until the customer has filled it in again. */
+  needsForm = signal(false);
 
   /** @param {{name: string, displayName: string}} [verified] The customer that the company vouches for. Absent for an anonymous visitor. */
   constructor(verified, key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`) {
@@ -97,6 +100,29 @@ export class Session {
   stop() {
     this.#stop.abort();
     connection.token = "";
+  }
+
+  /** Hands the browser to a new anonymous visitor, who sees nothing of the previous one. The draft stays. */
+  forgetVisitor() {
+    const { token } = this.#visitor.peek();
+    const options = { anonymous: true, keepalive: true };
+    if (token) connection.call("AuthService/RevokeVisitorToken", { token }, options).catch(() => {});
+    this.conversation.select("");
+    this.entered.value = {};
+    this.#visitor.value = { token: "", logoutToken: "", renewMs: 0 };
+  }
+
+  /** Returns the field with which a new conversation carries the consent. */
+  consent() {
+    const consent = this.entered.peek().form?.consent;
+    return consent && widget.peek()?.upgraded ? { consent } : {};
+  }
+
+  /** Loads the company's current form, and returns true if there is one to show. */
+  async askAgain() {
+    await refreshWidget(this.signal);
+    this.needsForm.value = !!preChat.peek()?.hasOwnFields();
+    return this.needsForm.peek();
   }
 
   get name() {
@@ -161,6 +187,7 @@ export class Session {
     const conversationId = this.conversation.id.peek();
     const url = options.peek().pageUrl ?? "";
     const details = { email: this.email, timeZone, pageUrl: url.match(/^https?:.{0,1000}/)?.[0] };
+    let isFormRefused = false;
     /** @param {Input<widget.VisitorDetails>} details @returns {Promise<unknown>} */
     const send = (details) =>
       connection
@@ -173,13 +200,15 @@ export class Session {
           // The page can supply an invalid address, and the company can have changed its form. Neither must lose the rest.
           const part = error.metadata?.field === "details.email" ? "email" : "form";
           if (error.reason !== "FIELD_INVALID" || !details[part]) throw error;
+          if (part === "form") this.askAgain().catch(() => {});
+          isFormRefused ||= part === "form";
           return send({ ...details, [part]: undefined });
         });
     const { form } = this.entered.peek();
     await send({ ...details, form });
     const { id, page } = this.conversation.shared.peek();
     if (id === conversationId) this.conversation.update({ page: { url, count: page.count + 1, atMs: Date.now() } });
-    if (form) this.entered.value = { ...this.entered.peek(), form: undefined };
+    if (form && !isFormRefused) this.entered.value = { ...this.entered.peek(), form: undefined };
   }
 }
 

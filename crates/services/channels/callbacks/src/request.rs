@@ -171,9 +171,8 @@ impl Attempt<'_> {
         self.caller.role() == Role::Customer && !self.caller.verified
     }
 
-    /// Opens a conversation with the customer's message. An anonymous visitor makes the call
-    /// themselves, so that it counts against their budgets. For others it has the system's rights, so
-    /// the restrictions on a customer's own `Open` are applied here.
+    /// Opens a conversation with the customer's message. A customer makes the call themselves, so
+    /// that it needs their consent and counts against their budgets.
     async fn open(&self) -> Result<String, Refusal> {
         let context = self.context;
         let request = &self.request;
@@ -184,6 +183,7 @@ impl Attempt<'_> {
             display_name: request.display_name.clone(),
             language: request.language.clone(),
             text: request.text.clone(),
+            consent: request.consent.clone(),
             ..OpenRequest::default()
         });
         let mut open = CustomerAccess::of(Some(self.caller))?.bind_open(open)?;
@@ -204,7 +204,7 @@ impl Attempt<'_> {
             context.store.check_room_for_anonymous(cell)?;
         }
         self.admit(&open.account, &open.customer, account.queue.as_str()).await?;
-        let opened = if self.is_anonymous() {
+        let opened = if self.caller.role() == Role::Customer {
             context.api.call_as_caller(&open, self.call).await?
         } else {
             context.api.call_as_system(&open).await?

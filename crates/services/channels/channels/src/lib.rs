@@ -102,6 +102,7 @@ mod screening;
 mod screening_test;
 mod senders;
 mod sending;
+mod sending_mailbox;
 mod service;
 #[cfg(test)]
 mod service_test;

@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, ChannelInfo, Channels, CodeMessage, DataSubject, Entity, OutboxMessage, PersonalData,
-    Redaction, Scan, Stored, Transaction, not_allowed,
+    Redaction, Scan, SendingMailbox, Stored, Transaction, not_allowed,
 };
 
 use crate::masking::{mask_mail, mask_text};
 use crate::model::{hash, identity, identity_id, identity_key};
 use crate::relay::internal;
 use crate::rules::{self, SendRestriction, millis};
+use crate::sending_mailbox::{self, Candidate};
 use crate::service::{Service, no_adapter};
 use crate::settings::is_listed;
 use crate::stored::{
@@ -88,14 +89,29 @@ impl Channels for Service {
         self.acknowledge(request)
     }
 
-    fn mailbox_for(&self, account: &str) -> Option<String> {
+    fn mailbox_for(&self, account: &str, queue: &str) -> SendingMailbox {
         if self.is_mailbox(account) {
-            return Some(account.to_owned());
+            return SendingMailbox::Account(account.to_owned());
         }
-        let mailboxes = self.other_mailboxes(account);
-        let mut fallbacks = self.settings(account).fallback_accounts.into_iter();
-        let fallback = fallbacks.find(|fallback| mailboxes.contains(fallback));
-        fallback.or_else(|| mailboxes.into_iter().next())
+        let queue_of = |account: &str| {
+            let config = self.context.channel_account(account);
+            config.map(|config| config.queue.to_string()).unwrap_or_default()
+        };
+        let mut mailboxes = Vec::new();
+        for account in self.other_mailboxes(account) {
+            mailboxes.push(Candidate { queue: queue_of(&account), account });
+        }
+
+        // A messenger has its admin's choice among its fallbacks.
+        let choices = self.context.links.mailbox_choices.get().ok().flatten();
+        let mut chosen =
+            Vec::from_iter(choices.and_then(|choices| choices.chosen_mailbox(account)));
+        chosen.extend(self.settings(account).fallback_accounts);
+        sending_mailbox::choose(&mailboxes, queue, &chosen, &queue_of(account))
+    }
+
+    fn mailboxes_beside(&self, account: &str) -> Vec<String> {
+        self.other_mailboxes(account)
     }
 
     fn own_addresses(&self) -> Vec<String> {

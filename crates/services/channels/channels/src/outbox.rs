@@ -350,6 +350,8 @@ impl Run<'_> {
                 Delivery::InWidget
             } else if message.is_for_staff() {
                 message.unsent("no mailbox is chosen for mail to staff")
+            } else if message.chosen_address().is_some() {
+                message.unsent("no mailbox is chosen for this channel, and the queue has none")
             } else {
                 message.unsent("the customer has no address that a channel reaches")
             };
@@ -398,7 +400,13 @@ impl Run<'_> {
             let mailbox = match current {
                 _ if service.is_mailbox(&customer.account) => Some(customer.account),
                 Some(current) => Some(current),
-                None => service.mailbox_for(&customer.account),
+                None => {
+                    let tickets = service.context.links.tickets.get()?;
+                    let queue = tickets.thread(&message.thread).await?.map(|thread| thread.queue);
+                    let mailbox =
+                        service.mailbox_for(&customer.account, &queue.unwrap_or_default());
+                    mailbox.account().map(str::to_owned)
+                }
             };
             return Ok(mailbox.map(|account| external(&identity(&account, address))));
         }

@@ -382,7 +382,8 @@ impl<'a> Sending<'a> {
         let purpose = self.message.purpose();
         allowance.check(purpose, count, self.now_ms())?;
         if !self.message.is_started {
-            let is_counted = allowance.spend_daily(purpose, self.now_ms())?;
+            let is_link = self.message.thread.starts_with(service_kit::CONFIRMATION_THREAD_PREFIX);
+            let is_counted = !is_link && allowance.spend_daily(purpose, self.now_ms())?;
             self.writes = guard.clone();
             if is_counted {
                 self.writes.create_or_update(allowance.stored_usage.as_ref(), &allowance.usage);

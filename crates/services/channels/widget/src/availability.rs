@@ -66,6 +66,7 @@ impl Widgets {
             bot_available: (control.get(&Key::new(BOT_ACCOUNT, &request.account))).is_some(),
             appearance: Some(with_default_title(appearance, self.context.company_name())),
             site: account.site.to_string(),
+            upgraded: self.is_upgraded(),
             ..GetWidgetResponse::default()
         };
         let listing = self.queues.get(&self.context.api).await;

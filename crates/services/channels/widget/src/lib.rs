@@ -8,11 +8,15 @@
 //! | `settings` | Reading, validating and storing the settings. |
 //! | `availability` | `GetWidget`, the only RPC that needs no credential. |
 //! | `help_center` | The choice of the widget that the help center uses. |
+//! | `mailbox` | The admin's choice of the mailbox that sends answers. |
+//! | `consent` | The consent without which a visitor opens no conversation. |
 //! | `pre_chat` | The rules of the pre-chat form. |
 //! | `visitors` | The details of each conversation's visitor. |
 
 mod availability;
+mod consent;
 mod help_center;
+mod mailbox;
 mod pre_chat;
 #[cfg(test)]
 mod pre_chat_test;
@@ -23,7 +27,7 @@ mod visitors;
 
 use std::sync::Arc;
 
-use service_kit::{HelpWidgets, PersonalData, Registry, ServiceContext};
+use service_kit::{HelpWidgets, MailboxChoices, PersonalData, Registry, ServiceContext};
 use tokio::sync::watch;
 use types::routing_config::VersionedRoutingConfig;
 
@@ -52,6 +56,9 @@ pub fn register(
     context.links.personal_data.lock().push(personal_data);
     let link: Arc<dyn HelpWidgets> = widgets.clone();
     context.links.widgets.set(&link);
+    let choices: Arc<dyn MailboxChoices> = widgets.clone();
+    context.links.mailbox_choices.set(&choices);
+    service_kit::use_links!(registry, context.links, [channels, tickets]);
     registry.serve(&v1::SCHEMA, &[declare], widgets.clone());
     widgets
 }
@@ -62,5 +69,5 @@ service_kit::declare_handlers!(|widgets: &Arc<Widgets>, request, call| {
     v1::SetWidgetSettingsRequest => widgets.set_settings(request, call).await,
     v1::GetVisitorDetailsRequest => visitors::get(&widgets.context, request, call).await,
     v1::SetVisitorDetailsRequest where cell = service_kit::conversation_cell(&request.conversation_id)
-        => visitors::set(&widgets.context, request, call).await,
+        => visitors::set(widgets, request, call).await,
 });

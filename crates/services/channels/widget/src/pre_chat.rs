@@ -93,7 +93,7 @@ fn answer_problem(field: &PreChatField, value: &str) -> Option<&'static str> {
     (!is_valid).then_some(problem)
 }
 
-fn is_consent_text(appearance: &WidgetAppearance, text: &str) -> bool {
+pub(crate) fn is_consent_text(appearance: &WidgetAppearance, text: &str) -> bool {
     let original = &appearance.consent;
     let languages = appearance.texts.values();
     let mut translations = languages.filter_map(|texts| texts.translations.get(original));

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ports::Consents as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Refusal, Role};
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
-use service_kit::{DataSubject, HelpWidgets as _, PersonalData as _, Redaction};
+use service_kit::testing::{MemoryChannels, MemoryTickets};
+use service_kit::{Channels, DataSubject, HelpWidgets as _, PersonalData as _, Redaction, Tickets};
 use service_testkit::{SAMPLE_ROUTING, TestNode, parse_routing, root_as};
 use tokio::sync::watch;
 use types::ids::RoutingConfigVersion;
@@ -26,6 +28,7 @@ const OWN: &str = "c1-1";
 struct Fixture {
     node: TestNode,
     widgets: Arc<Widgets>,
+    _links: (Arc<dyn Channels>, Arc<dyn Tickets>),
 }
 
 /// Declares an engine that lists the queues once, and then loses its quorum.
@@ -67,7 +70,11 @@ impl Fixture {
         }));
         node.serve_engine(&[engine], AtomicUsize::new(0));
         let widgets = register(&node.context, &mut node.registry, configs);
-        Self { node, widgets }
+        let channels: Arc<dyn Channels> = Arc::new(MemoryChannels::default());
+        let tickets: Arc<dyn Tickets> = Arc::new(MemoryTickets::default());
+        node.context.links.channels.set(&channels);
+        node.context.links.tickets.set(&tickets);
+        Self { node, widgets, _links: (channels, tickets) }
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
@@ -82,7 +89,7 @@ impl Fixture {
                 enabled: true,
                 allowed_origins: vec![origin.to_owned()],
                 appearance: Some(appearance()),
-                help_center: false,
+                ..v1::WidgetSettings::default()
             }),
             revision: 0,
         };
@@ -188,6 +195,31 @@ async fn pre_chat_form_is_checked_kept_exported_and_erased() {
     fixture.widgets.erase(&subject).await.unwrap();
     let get = v1::GetVisitorDetailsRequest { conversation_id: OWN.to_owned() };
     assert_eq!(fixture.call(get).await.unwrap().details, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn conversation_needs_the_current_consent_which_later_answers_keep() {
+    let fixture = Fixture::new();
+    let widgets = &fixture.widgets;
+    assert_eq!(widgets.check(ACCOUNT, ""), Ok(false));
+    fixture.enable(ACCOUNT, "https://a.example").await.unwrap();
+    for text in ["", "An earlier text"] {
+        assert_eq!(widgets.check(ACCOUNT, text).unwrap_err().metadata["field"], "consent");
+    }
+    assert_eq!(widgets.check(ACCOUNT, "I agree"), Ok(true));
+    widgets.record(ACCOUNT, OWN, "I agree").await.unwrap();
+
+    let details =
+        v1::VisitorDetails { form: Some(form(&[("Order", "42")], "")), ..Default::default() };
+    let set = v1::SetVisitorDetailsRequest {
+        request_id: "answers".to_owned(),
+        conversation_id: OWN.to_owned(),
+        details: Some(details),
+    };
+    fixture.call(set).await.unwrap();
+    let get = v1::GetVisitorDetailsRequest { conversation_id: OWN.to_owned() };
+    let stored = fixture.call(get).await.unwrap().details.unwrap().form.unwrap();
+    assert_eq!((&*stored.consent, &*stored.answers[0].value), ("I agree", "42"));
 }
 
 #[test]

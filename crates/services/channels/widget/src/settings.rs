@@ -65,6 +65,12 @@ impl Widgets {
         found.ok_or_else(|| account_not_found(account, "does not exist or has no enabled widget"))
     }
 
+    /// Returns a widget's appearance from the local replica, whether or not it is enabled.
+    pub(crate) fn appearance(&self, account: &str) -> Result<v1::WidgetAppearance, Refusal> {
+        let settings = self.context.store.local_settings::<Widget>(account)?.decode_settings()?;
+        Ok(settings.appearance.unwrap_or_default())
+    }
+
     pub(crate) async fn get_settings(
         &self,
         request: &v1::GetWidgetSettingsRequest,
@@ -73,7 +79,12 @@ impl Widgets {
             self.context.store.settings::<Widget>(&request.account).await?;
         let mut settings = value.decode_settings()?;
         settings.appearance.get_or_insert_default();
-        Ok(v1::GetWidgetSettingsResponse { settings: Some(settings), revision })
+        let mailboxes = self.mailboxes(&request.account)?;
+        // The local replica may not have the choice yet.
+        let needs_mailbox =
+            !mailboxes.contains(&settings.mailbox) && self.needs_mailbox(&request.account)?;
+        let settings = Some(settings);
+        Ok(v1::GetWidgetSettingsResponse { settings, revision, mailboxes, needs_mailbox })
     }
 
     pub(crate) async fn set_settings(
@@ -90,6 +101,7 @@ impl Widgets {
         let widget = Widget { account: account.clone(), settings: settings.encode_to_vec().into() };
         let rule = || async {
             self.require_account(account).await?;
+            self.check_mailbox(account, &settings.mailbox)?;
             let mut writes = store.replace(&widget, request.revision).await?;
             if settings.enabled {
                 writes.delete::<DisabledWidget>(account);

@@ -6,17 +6,19 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use proto_api::v1::{GetTranscriptRequest, Refusal};
+use proto_api::v1::{
+    ConversationState, CustomerConversationSummary, GetTranscriptRequest, Refusal,
+};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity as _, PersonalData, Redaction, ServiceContext, Transaction,
+    DataSubject, Entity as _, PersonalData, Redaction, ServiceContext, Stored, Transaction,
     locate_conversation,
 };
 
-use crate::stored::{Visitor, Widget};
+use crate::stored::Visitor;
 use crate::{Widgets, pre_chat, v1};
 
 const PAGE_URL_BYTES_MAX: usize = 1024;
@@ -28,7 +30,40 @@ service_kit::entity!(|visitor| Visitor {
 });
 
 impl Visitor {
-    fn decode_form(&self) -> Result<Option<v1::PreChatForm>, Refusal> {
+    /// Returns the record that was read, or else an empty one.
+    pub(crate) fn or_new(read: Option<&Stored<Self>>, id: &str, context: &ServiceContext) -> Self {
+        Self {
+            conversation_id: id.to_owned(),
+            expires_wall_ms: context.expiry_after_archive_ms(0),
+            ..read.map(|read| read.value.clone()).unwrap_or_default()
+        }
+    }
+
+    /// Adds what the stored form lacks. Its answers and its consent survive any later call, such as
+    /// one from another tab.
+    fn complete_form(
+        &mut self,
+        mut appearance: v1::WidgetAppearance,
+        form: &v1::PreChatForm,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        let stored = self.decode_form()?.unwrap_or_default();
+        let has_consent = !stored.consent.is_empty();
+        if has_consent {
+            appearance.consent.clear();
+        }
+        let mut next = pre_chat::accept(&appearance, form, now_ms)?;
+        if !stored.answers.is_empty() {
+            next.answers.clone_from(&stored.answers);
+        }
+        if has_consent {
+            next = v1::PreChatForm { answers: next.answers, ..stored };
+        }
+        self.form = next.encode_to_vec().into();
+        Ok(())
+    }
+
+    pub(crate) fn decode_form(&self) -> Result<Option<v1::PreChatForm>, Refusal> {
         let form = (!self.form.is_empty()).then(|| v1::PreChatForm::decode(&*self.form));
         form.transpose().map_err(|_| internal("a stored pre-chat form is corrupt"))
     }
@@ -91,57 +126,55 @@ impl PersonalData for Widgets {
 }
 
 pub(crate) async fn set(
-    context: &ServiceContext,
+    widgets: &Widgets,
     request: &v1::SetVisitorDetailsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetVisitorDetailsResponse, Refusal> {
-    let id = validate::conversation(&request.conversation_id)?;
+    let context = &widgets.context;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let details = request.details.clone().unwrap_or_default();
     check(&details)?;
-    let mut visitor = Visitor {
-        conversation_id: id.to_string(),
-        page_url: page_address(&details.page_url)?,
-        email: details.email,
-        time_zone: details.time_zone,
-        expires_wall_ms: context.expiry_after_archive_ms(0),
-        ..Visitor::default()
-    };
+    let page_url = page_address(&details.page_url)?;
     let read = GetTranscriptRequest {
-        conversation_id: id.to_string(),
+        conversation_id: id.clone(),
         page_size: 1,
         ..GetTranscriptRequest::default()
     };
     let conversation = context.api.call_as_caller(&read, call).await?.conversation;
-    if let Some(form) = &details.form {
-        let account = conversation.unwrap_or_default().account;
-        let settings = context.store.local_settings::<Widget>(&account)?.decode_settings()?;
-        let appearance = settings.appearance.unwrap_or_default();
-        visitor.form =
-            pre_chat::accept(&appearance, form, context.now_ms())?.encode_to_vec().into();
-    }
+    let conversation = conversation.unwrap_or_default();
+
     let rule = || async {
-        let mut writes = Transaction::default();
-        let mut next = visitor.clone();
-        // A recorded consent must survive a later call, such as one from another tab.
-        match context.store.get::<Visitor>(id.cell.0, &next.conversation_id).await? {
-            Some(stored) => {
-                writes.require_unchanged(&stored);
-                // Not every page of a site names the visitor.
-                if next.email.is_empty() {
-                    next.email = stored.value.email;
-                }
-                if !stored.value.form.is_empty() {
-                    next.form = stored.value.form;
-                }
-            }
-            None => {
-                writes.require_absent::<Visitor>(&next.conversation_id);
-            }
+        let read = context.store.get::<Visitor>(cell, &id).await?;
+        let mut visitor = Visitor::or_new(read.as_ref(), &id, context);
+        visitor.page_url.clone_from(&page_url);
+        visitor.time_zone.clone_from(&details.time_zone);
+
+        // Not every page of a site names the visitor.
+        if !details.email.is_empty() && details.email != visitor.email {
+            let sends_link = is_left_waiting(widgets, &conversation).await;
+            let tickets = context.links.tickets.get()?;
+            tickets.offer_address(&id, &details.email, sends_link, call).await?;
+            visitor.email.clone_from(&details.email);
         }
-        writes.put(&next);
+        if let Some(form) = &details.form {
+            let appearance = widgets.appearance(&conversation.account)?;
+            visitor.complete_form(appearance, form, context.now_ms())?;
+        }
+
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &visitor);
         Ok((writes, v1::SetVisitorDetailsResponse {}))
     };
-    context.store.write(call, id.cell.0, &request.request_id, rule).await
+    context.store.write(call, cell, &request.request_id, rule).await
+}
+
+/// Returns true if nobody is ready to answer a visitor, who will therefore leave before the answer.
+async fn is_left_waiting(widgets: &Widgets, conversation: &CustomerConversationSummary) -> bool {
+    if conversation.asynchronous || conversation.state() != ConversationState::Queued {
+        return conversation.asynchronous;
+    }
+    let widget = widgets.get(&v1::GetWidgetRequest { account: conversation.account.clone() }).await;
+    widget.is_ok_and(|widget| widget.availability() != v1::Availability::Online)
 }
 
 pub(crate) async fn get(

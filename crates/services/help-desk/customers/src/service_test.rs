@@ -59,8 +59,8 @@ impl Channels for Others {
         self.0.lock().push(message.text.to_owned());
         Ok(())
     }
-    fn mailbox_for(&self, _: &str) -> Option<String> {
-        None
+    fn mailbox_for(&self, _: &str, _: &str) -> service_kit::SendingMailbox {
+        service_kit::SendingMailbox::Missing
     }
     fn enqueue(&self, _: &mut Transaction, _: &OutboxMessage) {}
     async fn cancel(&self, _: &mut Transaction, _: u32, _: &str, _: u32) -> Result<(), Refusal> {

@@ -149,18 +149,22 @@ impl Ticket {
 
     /// Shows where unread replies go, and returns true if that changes the ticket.
     pub fn reach_at(&mut self, email: &CustomerEmail) -> bool {
-        let reach = if email.confirmed {
-            Reach::Email
-        } else if email.address.is_empty() {
+        let reach = if !email.available || email.address.is_empty() {
             Reach::WidgetOnly
+        } else if email.confirmed {
+            Reach::Email
         } else {
             Reach::EmailUnconfirmed
         };
-        if !self.is_in_widget() || (self.reach() == reach && self.reply_email == email.address) {
+        let is_shown = self.reach() == reach
+            && self.reply_email == email.address
+            && self.link_withheld == email.link_withheld;
+        if !self.is_in_widget() || is_shown {
             return false;
         }
         self.set_reach(reach);
         self.reply_email.clone_from(&email.address);
+        self.link_withheld = email.link_withheld;
         true
     }
 

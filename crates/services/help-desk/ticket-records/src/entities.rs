@@ -632,9 +632,9 @@ impl ReplyAddress {
 service_kit::entity!(|record| ReplyAddress {
     kind: "ticket_reply_address",
     id: customer_key(&record.identity()),
-    expires_at_ms: match record.link_expires_wall_ms {
-        0 => DataClass::Tickets.expiry(record.used_wall_ms),
-        link_expires_wall_ms => link_expires_wall_ms,
+    expires_at_ms: match record.last_link_expiry_ms() {
+        Some(expires_wall_ms) => expires_wall_ms,
+        None => DataClass::Tickets.expiry(record.used_wall_ms),
     },
 });
 

@@ -1,12 +1,31 @@
-//! The address at which a customer has chosen to receive replies.
+//! The addresses at which a widget's customer receives replies.
+//!
+//! Each ticket names its own address. The customer's record knows which addresses are confirmed, and
+//! has the address of tickets that name none.
+//!
+//! Invariant: a ticket's address changes only if the customer changes it for that ticket, turns mail
+//! off, or loses the verified identity that it came from.
 
 use service_kit::{Address, DAY_MS, Entity as _, Stored};
 
 use crate::model::hash;
-use crate::stored::{Owner, ReplyAddress};
+use crate::stored::{LinkedAddress, Owner, ReplyAddress};
+use crate::v1::{CustomerEmail, Reach, Ticket};
 
 /// How long a confirmation link is valid.
 pub const LINK_MS: u64 = 7 * DAY_MS;
+/// The number of other addresses that a record keeps.
+const OTHERS_MAX: usize = 20;
+
+/// What an address depends on, apart from the customer's record.
+pub struct Circumstances<'a> {
+    /// The addresses among the customer's verified identities.
+    pub verified: &'a [String],
+    /// True if a mailbox can send.
+    pub has_mailbox: bool,
+    /// The current time, in Unix milliseconds.
+    pub now_ms: u64,
+}
 
 impl ReplyAddress {
     /// Returns the record that was read, or else an empty one.
@@ -19,27 +38,115 @@ impl ReplyAddress {
         }
     }
 
-    /// Sets the address. A different one must be confirmed again.
-    pub fn choose(&mut self, address: &str) {
-        if self.address.as_deref() != Some(address) {
-            self.address = Some(address.to_owned());
-            self.is_confirmed = false;
+    /// Returns true if the customer has asked for no mail at all.
+    pub fn is_turned_off(&self) -> bool {
+        self.address.as_deref() == Some("")
+    }
+
+    /// Returns every address that was sent a link.
+    pub fn linked(&self) -> Vec<LinkedAddress> {
+        let mut all = self.others.clone();
+        if self.is_confirmed || (self.link_expires_wall_ms > 0 && !self.is_link_withheld) {
+            all.push(LinkedAddress {
+                address: self.address().to_owned(),
+                is_confirmed: self.is_confirmed,
+                link_expires_wall_ms: self.link_expires_wall_ms,
+            });
+        }
+        all
+    }
+
+    fn link_of(&self, address: &str) -> Option<LinkedAddress> {
+        self.linked().into_iter().find(|linked| linked.address == address)
+    }
+
+    /// Notes that an address was sent a link, or has followed one.
+    pub fn set_link(&mut self, linked: LinkedAddress) {
+        self.others.retain(|other| other.address != linked.address);
+        if self.address() == linked.address {
+            self.is_confirmed = linked.is_confirmed;
+            self.link_expires_wall_ms = linked.link_expires_wall_ms;
+            self.is_link_withheld = false;
+            return;
+        }
+        if self.others.len() >= OTHERS_MAX {
+            let unconfirmed = self.others.iter().position(|other| !other.is_confirmed);
+            self.others.remove(unconfirmed.unwrap_or(0));
+        }
+        self.others.push(linked);
+    }
+
+    /// Sets the address of the tickets that have none. An empty one turns all mail off.
+    pub fn choose(&mut self, address: &str, now_ms: u64) {
+        let linked = self.linked();
+        self.address = Some(address.to_owned());
+        self.is_confirmed = false;
+        self.others.clear();
+        if address.is_empty() {
             self.is_link_withheld = false;
             self.link_expires_wall_ms = 0;
-        }
-        if address.is_empty() {
             self.transcript_ticket_ids.clear();
+            return;
+        }
+
+        // An address that is never confirmed expires even if it gets no link.
+        self.is_link_withheld = true;
+        self.link_expires_wall_ms = now_ms + LINK_MS;
+        for linked in linked {
+            self.set_link(linked);
         }
     }
 
-    /// Returns true if a link was sent to the address within a day.
-    pub fn has_fresh_link(&self, now_ms: u64) -> bool {
-        !self.is_link_withheld && now_ms + LINK_MS < self.link_expires_wall_ms + DAY_MS
+    /// Returns true if a link was sent to an address, and is valid until at least `wall_ms`.
+    pub fn has_link_until(&self, address: &str, wall_ms: u64) -> bool {
+        self.link_of(address).is_some_and(|linked| wall_ms < linked.link_expires_wall_ms)
     }
 
-    /// Returns the hash that binds a confirmation link to this customer and address.
-    pub fn address_hash(&self) -> String {
-        let key = self.id();
-        hash(&[key.as_str(), self.address()])
+    /// Returns when the last link expires, or `None` if the record is needed for longer.
+    pub(crate) fn last_link_expiry_ms(&self) -> Option<u64> {
+        if self.linked().iter().any(|linked| linked.is_confirmed) {
+            return None;
+        }
+        let others = self.others.iter().map(|other| other.link_expires_wall_ms);
+        others.chain([self.link_expires_wall_ms]).max().filter(|wall_ms| *wall_ms > 0)
+    }
+
+    /// Returns the hash that binds a confirmation link to this customer and an address.
+    pub fn address_hash(&self, address: &str) -> String {
+        hash(&[self.id().as_str(), address])
+    }
+
+    /// Returns the state of an address that the customer has entered.
+    pub fn email_at(&self, address: &str, circumstances: &Circumstances) -> CustomerEmail {
+        let confirmed = circumstances.verified.iter().any(|verified| verified == address)
+            || self.link_of(address).is_some_and(|linked| linked.is_confirmed);
+        let is_awaited = !address.is_empty() && !confirmed;
+        CustomerEmail {
+            address: address.to_owned(),
+            confirmed,
+            available: circumstances.has_mailbox,
+            link_withheld: is_awaited && !self.has_link_until(address, circumstances.now_ms),
+        }
+    }
+
+    /// Returns where the mail about a ticket goes, or that about a new one.
+    pub fn email_for(
+        &self,
+        ticket: Option<&Ticket>,
+        circumstances: &Circumstances,
+    ) -> CustomerEmail {
+        let verified = circumstances.verified.first().map_or("", String::as_str);
+        let own =
+            ticket.filter(|it| it.identity() == self.identity() && !it.reply_email.is_empty());
+        let Some(ticket) = own.filter(|_| !self.is_turned_off()) else {
+            return self.email_at(self.address.as_deref().unwrap_or(verified), circumstances);
+        };
+
+        // An identity that is no longer the customer's must not get a link either.
+        let email = self.email_at(&ticket.reply_email, circumstances);
+        if ticket.reach() == Reach::Email && email.link_withheld {
+            return self.email_at(verified, circumstances);
+        }
+        email
     }
 }

@@ -49,6 +49,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
         channel_name: old.channel_name,
         reach: old.reach,
         reply_email: old.reply_email,
+        link_withheld: old.link_withheld,
         ..Ticket::default()
     };
     TicketRecord {

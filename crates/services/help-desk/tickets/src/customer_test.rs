@@ -36,7 +36,7 @@ fn by_id(id: &str) -> GetMyTicketRequest {
     GetMyTicketRequest { ticket_id: id.to_owned(), ..Default::default() }
 }
 
-fn by_conversation(id: &str) -> GetMyTicketRequest {
+pub(crate) fn by_conversation(id: &str) -> GetMyTicketRequest {
     GetMyTicketRequest { conversation_id: id.to_owned(), ..Default::default() }
 }
 

@@ -84,6 +84,8 @@ pub(crate) struct Others {
     outbox: Mutex<BTreeMap<(String, u32), OutboxMessage>>,
     /// The ticket and the ID of each kept file, with a slash between them.
     pub(crate) kept: Mutex<Vec<String>>,
+    /// The mailbox of every chat, unless that is `mail-us`.
+    pub(crate) mailbox: Mutex<Option<service_kit::SendingMailbox>>,
     /// The HTML that was stored last.
     html: Mutex<Bytes>,
     /// The latest call of every conversation on [`LINE`].
@@ -118,8 +120,9 @@ impl Channels for Others {
     fn own_addresses(&self) -> Vec<String> {
         ["help", "billing", "sales"].map(|name| format!("{name}@acme.example")).into()
     }
-    fn mailbox_for(&self, _: &str) -> Option<String> {
-        Some("mail-us".to_owned())
+    fn mailbox_for(&self, _: &str, _: &str) -> service_kit::SendingMailbox {
+        let usual = service_kit::SendingMailbox::Account("mail-us".to_owned());
+        self.mailbox.lock().clone().unwrap_or(usual)
     }
     fn enqueue(&self, _: &mut Transaction, message: &OutboxMessage) {
         self.outbox.lock().insert((message.thread.clone(), message.sequence), message.clone());

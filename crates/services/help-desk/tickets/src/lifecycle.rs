@@ -426,7 +426,12 @@ impl PersonalData for Service {
             }
             if let Some(Stored { value, .. }) = store.get::<ReplyAddress>(cell, &key).await? {
                 let address = json!({ "address": value.address, "confirmed": value.is_confirmed });
-                exported.push((ReplyAddress::KIND, address));
+                exported.extend(value.address.is_some().then_some((ReplyAddress::KIND, address)));
+                for other in value.others {
+                    let address =
+                        json!({ "address": other.address, "confirmed": other.is_confirmed });
+                    exported.push((ReplyAddress::KIND, address));
+                }
             }
         }
         Ok(exported)

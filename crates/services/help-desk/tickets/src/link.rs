@@ -339,6 +339,16 @@ impl Tickets for Service {
         Ok(policy.targets(&mail).first_reply_ms)
     }
 
+    async fn offer_address(
+        &self,
+        conversation_id: &str,
+        address: &str,
+        sends_link: bool,
+        call: &proto_internal::raft::v1::ForwardCall,
+    ) -> Result<(), Refusal> {
+        Box::pin(self.take_offered_address(conversation_id, address, sends_link, call)).await
+    }
+
     fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {
         notifications::put(writes, &notifications::of_mention(mention, self.context.now_ms()), "");
     }

@@ -10,8 +10,8 @@ use jiff::tz::TimeZone;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
-    Address, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored, Transaction,
-    contended, locales, one_line, speakers,
+    Address, DAY_MS, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, SendingMailbox,
+    Stored, Transaction, contended, locales, one_line, speakers,
 };
 use ticket_records::entities::{entries_from, parts_prefix};
 use ticket_records::mail::prefixed;
@@ -22,11 +22,16 @@ use crate::edit::{Actor, Edit};
 use crate::list::ENTRIES_PER_PAGE;
 use crate::mail::{company_zone, local_time};
 use crate::messages::message_file;
-use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress};
-use crate::v1::{CustomerComment, CustomerEmail, ReplyState, Ticket};
+use crate::reply_address::AddressBook;
+use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress, TicketRecord};
+use crate::v1::{CustomerComment, CustomerEmail, Reach, ReplyState, Ticket};
 
 /// How long the latest answer stays unread before it is sent.
 const UNREAD_MS: u64 = 2 * MINUTE_MS;
+/// How often unread answers look whether an admin has chosen their mailbox.
+const UNDECIDED_RETRY_MS: u64 = 15 * MINUTE_MS;
+/// For how long after the ticket's latest message they do so.
+const UNDECIDED_MS_MAX: u64 = 30 * DAY_MS;
 /// The size of the entries in one mail, which one transaction changes together.
 const ANSWERS_BYTES_MAX: usize = 96 * 1024;
 /// The size of the files in one mail. Many servers refuse more than 25 MB after encoding.
@@ -63,6 +68,18 @@ impl Edit<'_> {
             self.exchange.answer_sequence = sequence;
             self.mail_unread_after(UNREAD_MS);
         }
+    }
+
+    /// Shows where unread answers go, and returns true if that has changed. Answers that wait then
+    /// leave for a confirmed address at once. A withheld link gives the visitor time to read them.
+    pub(crate) fn show_address(&mut self, email: &CustomerEmail) -> bool {
+        let has_changed = self.ticket.reach_at(email);
+        if email.confirmed {
+            self.mail_unread_after(0);
+        } else if email.link_withheld {
+            self.mail_unread_after(UNREAD_MS);
+        }
+        has_changed
     }
 
     fn mail_unread_after(&mut self, delay_ms: u64) {
@@ -152,19 +169,15 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
-    /// Returns where mail for an identity goes, or `None` unless its address is confirmed.
-    fn recipient(
-        &self,
-        identity: &Address,
-        email: &CustomerEmail,
-    ) -> Result<Option<Address>, Refusal> {
-        let mailbox = self.mailbox_for(identity)?.filter(|_| email.confirmed);
-        Ok(mailbox.map(|account| Address { account, customer: email.address.clone() }))
-    }
+/// Returns where mail to a customer's address goes, if a mailbox can send it.
+fn recipient(email: &CustomerEmail, mailbox: &SendingMailbox) -> Option<Address> {
+    let account = mailbox.account().filter(|_| !email.address.is_empty())?;
+    Some(Address { account: account.to_owned(), customer: email.address.clone() })
+}
 
-    /// Sends a ticket's unread answers if its customer has a confirmed address, and shows that
-    /// address in the ticket.
+impl Service {
+    /// Sends a ticket's unread answers to its address if that is confirmed, or else the link that
+    /// confirms it. Shows the state of the address in the ticket.
     pub(crate) async fn mail_unread(&self, id: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
         let (cell, mut found) = self.read(id).await?;
@@ -172,8 +185,14 @@ impl Service {
             return Ok(());
         }
         let identity = found.value.ticket().identity();
-        let email = self.current_email(&identity).await?;
-        if email.confirmed && found.value.ticket().live {
+        let mailbox = self.mailbox_for(&identity, Some(found.value.ticket()))?;
+        if mailbox == SendingMailbox::Missing && found.value.ticket().reach() == Reach::WidgetOnly {
+            return Ok(());
+        }
+
+        let mut book = self.address_book(&identity).await?;
+        let has_address = !book.email_for(Some(found.value.ticket()), &mailbox).address.is_empty();
+        if has_address && found.value.ticket().live {
             let answer_sequence = found.value.exchange().answer_sequence;
             // The visitor may have written since, and the messages of a live chat start no Sync.
             self.sync_open(id, &found.value.ticket().conversation_id).await?;
@@ -186,16 +205,25 @@ impl Service {
         let Some(first) = first_unmailed(found.value.ticket(), found.value.exchange()) else {
             return Ok(());
         };
+
+        let has_sent_link = self.send_due_link(&mut book, &found.value, &mailbox).await?;
+        let email = book.email_for(Some(found.value.ticket()), &mailbox);
         let mut unread = None;
-        if let Some(recipient) = self.recipient(&identity, &email)? {
+        if let Some(recipient) = recipient(&email, &mailbox).filter(|_| email.confirmed) {
             let scan = Scan { limit: ENTRIES_PER_PAGE, ..entries_from(id, first) };
             unread = Some((store.scan::<EntryRecord>(cell, scan).await?, recipient));
         }
+        let awaits_mailbox = mailbox == SendingMailbox::Undecided
+            && book.has_any_address(found.value.ticket())
+            && self.context.now_ms() < found.value.public_wall_ms + UNDECIDED_MS_MAX;
+
         let policy = self.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::system());
         let has_changed = edit.ticket.reach_at(&email);
         match unread {
             Some((page, recipient)) => edit.mail_answers(&page, recipient)?,
+            None if has_sent_link => edit.exchange.link_sequence = edit.exchange.reply_sequence,
+            None if awaits_mailbox => edit.mail_unread_after(UNDECIDED_RETRY_MS),
             None if has_changed => {}
             None => return Ok(()),
         }
@@ -204,23 +232,49 @@ impl Service {
         store.commit(cell, writes).await?.map(drop).ok_or_else(contended)
     }
 
-    /// Shows a reply address in its customer's tickets, and sends what has waited for it.
+    /// Sends a link to a ticket's unconfirmed address, unless it has one that is valid for another
+    /// day. Returns true if it has sent one.
+    ///
+    /// No daily limit applies. Each such link needs an unread reply by staff, which no spammer controls.
+    async fn send_due_link(
+        &self,
+        book: &mut AddressBook,
+        record: &TicketRecord,
+        mailbox: &SendingMailbox,
+    ) -> Result<bool, Refusal> {
+        let (ticket, exchange) = (record.ticket(), record.exchange());
+        let email = book.email_for(Some(ticket), mailbox);
+        let has_new_reply =
+            exchange.reply_sequence > exchange.link_sequence.max(ticket.customer_read_sequence);
+        let has_link = book.record.has_link_until(&email.address, self.context.now_ms() + DAY_MS);
+        let is_due = has_new_reply && !email.confirmed && !has_link;
+        let Some(recipient) = recipient(&email, mailbox).filter(|_| is_due) else {
+            return Ok(false);
+        };
+
+        let mut writes = self.link_writes(book, recipient, &ticket.language)?;
+        writes.use_reserve();
+        self.context.store.commit(book.cell, writes).await?.ok_or_else(contended)?;
+        Ok(true)
+    }
+
+    /// Shows the state of a customer's addresses in their tickets, and sends what has waited for it.
     pub(crate) async fn apply_address(&self, cell: u32, key: &str) -> Result<(), Refusal> {
         let Some(read) = self.context.store.get::<ReplyAddress>(cell, key).await? else {
             return Ok(());
         };
-        let email = self.email_of(&read.value).await?;
-        let apply = |edit: &mut Edit| {
-            let has_changed = edit.ticket.reach_at(&email);
-            if email.confirmed {
-                edit.mail_unread_after(0);
-            }
-            Ok(has_changed)
-        };
         let identity = read.value.identity();
+        let book = self.address_book(&identity).await?;
+        let email_for = |ticket: &Ticket| -> Result<CustomerEmail, Refusal> {
+            Ok(book.email_for(Some(ticket), &self.mailbox_for(&identity, Some(ticket))?))
+        };
+        let apply = |edit: &mut Edit| {
+            let email = email_for(&edit.ticket)?;
+            Ok(edit.show_address(&email))
+        };
         for record in self.recent_tickets(&identity, "").await?.0 {
             let mut ticket = record.ticket.unwrap_or_default();
-            if ticket.reach_at(&email) {
+            if ticket.reach_at(&email_for(&ticket)?) {
                 match self.change_as(Actor::system(), &ticket.ticket_id, apply).await {
                     Err(refused) if refused.reason() != ErrorReason::NotFound => {
                         return Err(refused);
@@ -229,46 +283,49 @@ impl Service {
                 }
             }
         }
-        match self.recipient(&identity, &email)? {
-            Some(recipient) => self.send_transcripts(cell, read, &recipient).await,
-            None => Ok(()),
-        }
+        self.send_transcripts(&book).await
     }
 
-    /// Sends the transcripts that wait for an address, unless that has changed since it was read.
-    async fn send_transcripts(
-        &self,
-        cell: u32,
-        mut read: Stored<ReplyAddress>,
-        recipient: &Address,
-    ) -> Result<(), Refusal> {
-        let mut record = read.value.clone();
-        while let Some(ticket_id) = record.transcript_ticket_ids.pop() {
+    /// Sends the transcripts whose tickets have a confirmed address, unless the customer's record has
+    /// changed since it was read.
+    async fn send_transcripts(&self, book: &AddressBook) -> Result<(), Refusal> {
+        let Some(mut read) = book.read.clone() else {
+            return Ok(());
+        };
+        let identity = book.record.identity();
+        for ticket_id in &book.record.transcript_ticket_ids {
             let mut writes = Transaction::default();
-            if let Some(transcript) = self.transcript(&ticket_id).await? {
+            if let Some((cell, found)) = self.find(ticket_id).await? {
+                let ticket = found.value.ticket();
+                let mailbox = self.mailbox_for(&identity, Some(ticket))?;
+                let email = book.email_for(Some(ticket), &mailbox);
+                let Some(recipient) = recipient(&email, &mailbox).filter(|_| email.confirmed)
+                else {
+                    continue;
+                };
                 let message = OutboxMessage {
                     // The outbox takes the ticket that an answer continues from this key.
                     thread: format!("transcript/{ticket_id}/{}", read.revision),
                     sequence: 1,
-                    customer: record.identity(),
-                    recipient: Some(recipient.clone()),
-                    ..transcript
+                    customer: identity.clone(),
+                    recipient: Some(recipient),
+                    ..self.transcript(cell, ticket).await?
                 };
                 self.context.links.channels.get()?.enqueue(&mut writes, &message);
             }
+
+            let mut record = read.value.clone();
+            record.transcript_ticket_ids.retain(|waiting| waiting != ticket_id);
             writes.update(&read, &record);
-            let revision = self.context.store.commit(cell, writes).await?.ok_or_else(contended)?;
-            read = Stored { value: record.clone(), revision };
+            let revision = self.context.store.commit(book.cell, writes).await?;
+            read = Stored { value: record, revision: revision.ok_or_else(contended)? };
         }
         Ok(())
     }
 
-    /// Returns the content of the mail with a ticket's latest messages, if the ticket exists.
-    async fn transcript(&self, id: &str) -> Result<Option<OutboxMessage>, Refusal> {
-        let Some((cell, found)) = self.find(id).await? else {
-            return Ok(None);
-        };
-        let ticket = found.value.ticket();
+    /// Returns the content of the mail with a ticket's latest messages.
+    async fn transcript(&self, cell: u32, ticket: &Ticket) -> Result<OutboxMessage, Refusal> {
+        let id = &ticket.ticket_id;
         if ticket.live {
             self.sync_open(id, &ticket.conversation_id).await?;
         }
@@ -298,12 +355,12 @@ impl Service {
         parts.extend(shown.into_iter().map(|(_, part)| part));
         let values = [("subject", ticket.subject.as_str())];
         let subject = locales::format(language, "server.tickets.transcriptSubject", &values);
-        Ok(Some(OutboxMessage {
+        Ok(OutboxMessage {
             purpose: Purpose::Reply,
             language: language.clone(),
             text: parts.join("\n\n"),
             mail: OutboxMail { subject, ..OutboxMail::default() },
             ..OutboxMessage::default()
-        }))
+        })
     }
 }

@@ -6,7 +6,7 @@ use proto_internal::raft::v1::ForwardCall;
 use service_kit::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
 use service_kit::{DataSubject, Delivery, OutboxMessage, PersonalData as _, Tickets as _};
 
-use crate::customer_test::{ann, leave_message, vera};
+use crate::customer_test::{ann, by_conversation, leave_message, vera};
 use crate::fixture_test::{Fixture, GRACE, VERA, address, customer};
 use crate::mail_test::ANN;
 use crate::service_test::DAY;
@@ -199,9 +199,9 @@ async fn client_gets_few_links_however_many_visitors_it_creates() {
     for number in 0..=LINKS_PER_CLIENT.per_day {
         let visitor = customer("web-us", &format!("visitor-{number}"));
         let result = set(&fixture, visitor, &format!("victim-{number}@example.com")).await;
-        let expected = (number == LINKS_PER_CLIENT.per_day).then_some(ErrorReason::RateLimited);
-        assert_eq!(result.err(), expected);
+        assert_eq!(result.unwrap().link_withheld, number == LINKS_PER_CLIENT.per_day);
     }
+    assert_eq!(fixture.sent().len(), LINKS_PER_CLIENT.per_day);
     let client = |address: &str| {
         client_of(&ForwardCall { client_address: address.to_owned(), ..ForwardCall::default() })
     };
@@ -216,7 +216,9 @@ async fn link_confirms_only_its_address_and_only_for_a_week() {
     let token = token(&fixture);
     assert_eq!(confirm(&fixture, format!("AAAA{token}")).await, Err(ErrorReason::Unauthenticated));
     set(&fixture, ann(), "victim@example.com").await.unwrap();
-    assert_eq!(confirm(&fixture, token.clone()).await, Err(ErrorReason::TokenExpired));
+    confirm(&fixture, token.clone()).await.unwrap();
+    let email = fixture.call_as(ann(), GetMyEmailRequest::default()).await.unwrap().email.unwrap();
+    assert_eq!((&*email.address, email.confirmed), ("victim@example.com", false));
     fixture.pass(6 * DAY).await;
     set(&fixture, ann(), ANN).await.unwrap();
     fixture.pass(2 * DAY).await;
@@ -346,12 +348,86 @@ async fn unread_answer_sends_the_link_that_a_limit_has_withheld() {
     let earlier = token(&fixture);
     let (_, id) = leave_message(&fixture).await;
     assert!(set(&fixture, ann(), ANN).await.unwrap().link_withheld);
+    assert!(fixture.ticket(&id).await.link_withheld);
 
     assert!(answer_unread(&fixture, &id).await.is_empty());
+    assert!(!fixture.ticket(&id).await.link_withheld);
     let mut tokens = tokens_for(&fixture, ANN);
     tokens.retain(|token| *token != earlier);
     let [token] = <[String; 1]>::try_from(tokens).unwrap();
     confirm(&fixture, token).await.unwrap();
     fixture.pass(1).await;
+    assert_eq!(recipients(&fixture, &id), [ANN]);
+}
+
+async fn set_for(fixture: &Fixture, id: &str, address: &str) -> CustomerEmail {
+    let (ticket_id, address) = (id.to_owned(), address.to_owned());
+    let request = SetMyEmailRequest { ticket_id, address, ..Default::default() };
+    let email = fixture.call_as(ann(), request).await.unwrap().email.unwrap();
+    fixture.pass(0).await;
+    email
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_changes_the_address_of_one_request() {
+    let fixture = Fixture::start();
+    let id = leave_confirmed_message(&fixture).await;
+    let other = fixture.create(|request| request.customer = "ann".to_owned()).await;
+    assert!(!set_for(&fixture, &id, "new@example.com").await.confirmed);
+    assert!(answer_unread(&fixture, &id).await.is_empty());
+
+    confirm(&fixture, tokens_for(&fixture, "new@example.com").remove(0)).await.unwrap();
+    fixture.pass(1).await;
+    assert_eq!(recipients(&fixture, &id), ["new@example.com"]);
+    assert_eq!(fixture.ticket(&other).await.reply_email, ANN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_reply_sends_one_link_beyond_the_limits() {
+    let fixture = Fixture::start();
+    let (_, id) = leave_message(&fixture).await;
+    answer_unread(&fixture, &id).await;
+    for number in 0..LINKS_PER_CLIENT.per_day + 3 {
+        set_for(&fixture, &id, &format!("someone-{number}@example.com")).await;
+        fixture.pass(3).await;
+    }
+    assert_eq!(mails(&fixture, "confirmation/").len(), LINKS_PER_CLIENT.per_day + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn address_from_the_pre_chat_form_gets_its_link_at_once_or_with_an_unread_answer() {
+    for sends_link in [true, false] {
+        let fixture = Fixture::start();
+        let (conversation, id) = ask(&fixture, "web-us").await;
+        let call = ForwardCall { principal: Some(ann().into()), ..ForwardCall::default() };
+        for address in ["Ann@Example.com", "later@example.com"] {
+            fixture.service.offer_address(&conversation, address, sends_link, &call).await.unwrap();
+        }
+        fixture.pass(0).await;
+        let ticket = fixture.ticket(&id).await;
+        assert_eq!((&*ticket.reply_email, ticket.link_withheld), (ANN, !sends_link));
+        assert_eq!(mails(&fixture, "confirmation/").len(), usize::from(sends_link));
+
+        fixture.engine.pick(&conversation, GRACE).unwrap();
+        fixture.engine.say(&conversation, By::Agent, GRACE, "Found it");
+        fixture.call_as(ann(), by_conversation(&conversation)).await.unwrap();
+        fixture.pass(3).await;
+        confirm(&fixture, token(&fixture)).await.unwrap();
+        fixture.pass(1).await;
+        assert_eq!(recipients(&fixture, &id), [ANN]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn answer_waits_until_an_admin_has_chosen_its_mailbox() {
+    let fixture = Fixture::start();
+    let id = leave_confirmed_message(&fixture).await;
+    *fixture.others.mailbox.lock() = Some(service_kit::SendingMailbox::Undecided);
+    assert!(answer_unread(&fixture, &id).await.is_empty());
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((ticket.reach(), &*ticket.reply_email), (Reach::WidgetOnly, ANN));
+
+    *fixture.others.mailbox.lock() = None;
+    fixture.pass(20).await;
     assert_eq!(recipients(&fixture, &id), [ANN]);
 }

@@ -1,7 +1,11 @@
-//! The address at which a widget's customer receives unread replies and transcripts.
+//! The address at which a widget's customer receives a ticket's unread replies and its transcript.
+//!
+//! The contact form, the pre-chat form and "Get the answer by email" all end in
+//! [`Service::give_address`].
 //!
 //! Invariants: an address that is neither confirmed nor a verified identity receives only a link,
-//! in a fixed text. Confirming an address changes no profile, so it opens no history.
+//! in a fixed text. Confirming an address changes no profile, so it opens no history. A daily limit
+//! only postpones a link, until a reply by staff stays unread.
 
 use std::time::Duration;
 
@@ -18,15 +22,17 @@ use service_kit::mail_fields::{is_address, is_own};
 use service_kit::token::TokenError;
 use service_kit::token::TokenPurpose;
 use service_kit::{
-    Address, Credential, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Reference,
-    Stored, Transaction, contended, locales, not_allowed, principal, require,
+    Address, CONFIRMATION_THREAD_PREFIX, Credential, DAY_MS, Entity as _, OutboxMail,
+    OutboxMessage, Purpose, Reference, SendingMailbox, Stored, Transaction, contended, locales,
+    not_allowed, principal, require, retry_on_conflict,
 };
 use ticket_records::entities::customer_key;
-use ticket_records::reply_address::LINK_MS;
+use ticket_records::reply_address::{Circumstances, LINK_MS};
 use tokio::time::timeout;
 
 use crate::customer::identity_of;
-use crate::stored::{ConfirmationGrant, Job, JobKind, ReplyAddress};
+use crate::edit::{Actor, Edit};
+use crate::stored::{ConfirmationGrant, Job, JobKind, LinkedAddress, ReplyAddress};
 use crate::v1::{self, CustomerEmail, Ticket};
 use crate::{Service, Shared};
 
@@ -36,7 +42,7 @@ const _: () = assert!(LINK_MS <= Credential::LIFETIME_MS_MAX);
 const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::GetMyEmailRequest => get(service, call).await,
+    v1::GetMyEmailRequest => get(service, &request.ticket_id, call).await,
     v1::SetMyEmailRequest => set(service, request, call).await,
     v1::ConfirmEmailRequest => confirm(service, request).await,
     v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
@@ -47,6 +53,68 @@ fn credential_of(grant: &ConfirmationGrant) -> Credential {
         grant.cell,
         &[PURPOSE.label(), &grant.address_hash, &grant.expires_wall_ms.to_string()],
     )
+}
+
+/// What is known about a customer's addresses.
+pub(crate) struct AddressBook {
+    /// The cell of the record.
+    pub(crate) cell: u32,
+    pub(crate) read: Option<Stored<ReplyAddress>>,
+    /// The record with any changes, or an empty one.
+    pub(crate) record: ReplyAddress,
+    verified: Vec<String>,
+    now_ms: u64,
+}
+
+impl AddressBook {
+    fn circumstances(&self, mailbox: &SendingMailbox) -> Circumstances<'_> {
+        // A ticket shows a verified identity only while mail can reach it.
+        let has_mailbox = mailbox.account().is_some();
+        let verified = if has_mailbox { &self.verified[..] } else { &[] };
+        Circumstances { verified, has_mailbox, now_ms: self.now_ms }
+    }
+
+    /// Returns where the mail about a ticket goes, or that about a new one.
+    pub(crate) fn email_for(
+        &self,
+        ticket: Option<&Ticket>,
+        mailbox: &SendingMailbox,
+    ) -> CustomerEmail {
+        self.record.email_for(ticket, &self.circumstances(mailbox))
+    }
+
+    /// Returns true if a mailbox would have an address to write to about a ticket.
+    pub(crate) fn has_any_address(&self, ticket: &Ticket) -> bool {
+        let circumstances =
+            Circumstances { verified: &self.verified, has_mailbox: true, now_ms: self.now_ms };
+        !self.record.email_for(Some(ticket), &circumstances).address.is_empty()
+    }
+
+    fn email_at(&self, address: &str, mailbox: &SendingMailbox) -> CustomerEmail {
+        self.record.email_at(address, &self.circumstances(mailbox))
+    }
+}
+
+/// An address that a customer has entered.
+struct Entered<'a> {
+    identity: &'a Address,
+    /// The ticket that it is for. Without one, it is for all that have none.
+    ticket: Option<&'a Ticket>,
+    /// The normalized address, or empty for no mail.
+    address: &'a str,
+    /// The language tag of the link.
+    language: &'a str,
+    /// False if the link waits for an unread reply.
+    sends_link: bool,
+}
+
+/// Checks that a caller may decide where mail goes. A resume link can be forwarded.
+fn require_own_token(caller: &Principal) -> Result<(), Refusal> {
+    if caller.conversation_id.is_empty() {
+        Ok(())
+    } else {
+        Err(permission_denied("a token from a resume link cannot ask for mail"))
+    }
 }
 
 impl Service {
@@ -64,71 +132,45 @@ impl Service {
         Ok((self.context.cluster.cell_for_customer(&identity.account, &identity.customer)?, None))
     }
 
-    /// Returns the mailbox that writes to an identity, if there is one.
-    pub(crate) fn mailbox_for(&self, identity: &Address) -> Result<Option<String>, Refusal> {
-        Ok(self.context.links.channels.get()?.mailbox_for(&identity.account))
-    }
-
-    /// Returns the address that follows from a record and its customer's verified identities.
-    pub(crate) async fn email_of(&self, record: &ReplyAddress) -> Result<CustomerEmail, Refusal> {
-        let identity = record.identity();
-        if self.mailbox_for(&identity)?.is_none() {
-            return Ok(CustomerEmail::default());
-        }
-        let mut email = CustomerEmail {
-            address: record.address().to_owned(),
-            confirmed: record.is_confirmed,
-            available: true,
-            link_withheld: false,
-        };
-        if email.confirmed || record.address.as_deref() == Some("") {
-            return Ok(email);
-        }
-        let others = self.verified_identities(&identity).await?;
+    pub(crate) async fn address_book(&self, identity: &Address) -> Result<AddressBook, Refusal> {
+        let (cell, read) = self.address_record(identity).await?;
+        let record = ReplyAddress::or_new(read.as_ref(), identity);
         let channels = self.context.links.channels.get()?;
-        let verified = others.into_iter().find(|other| {
-            channels.info(&other.account).is_some_and(|channel| channel.is_email)
-                && is_address(&other.customer)
-                && record.address.as_ref().is_none_or(|chosen| *chosen == other.customer)
-        });
-        match verified {
-            Some(other) => {
-                email.address = other.customer;
-                email.confirmed = true;
+        let mut verified = Vec::new();
+        for other in self.verified_identities(identity).await? {
+            let is_mailbox = channels.info(&other.account).is_some_and(|channel| channel.is_email);
+            if is_mailbox && is_address(&other.customer) {
+                verified.push(other.customer);
             }
-            None => email.link_withheld = record.is_link_withheld,
         }
-        Ok(email)
+        Ok(AddressBook { cell, read, record, verified, now_ms: self.context.now_ms() })
     }
 
-    /// Returns where an identity's customer receives mail now.
-    pub(crate) async fn current_email(&self, identity: &Address) -> Result<CustomerEmail, Refusal> {
-        if self.mailbox_for(identity)?.is_none() {
-            return Ok(CustomerEmail::default());
-        }
-        let (_, read) = self.address_record(identity).await?;
-        self.email_of(&ReplyAddress::or_new(read.as_ref(), identity)).await
+    /// Returns the mailbox that writes to an identity about a ticket, or about a new one.
+    pub(crate) fn mailbox_for(
+        &self,
+        identity: &Address,
+        ticket: Option<&Ticket>,
+    ) -> Result<SendingMailbox, Refusal> {
+        let queue = ticket.map_or("", |ticket| &ticket.queue);
+        Ok(self.context.links.channels.get()?.mailbox_for(&identity.account, queue))
     }
 
     /// Shows in a new ticket where its unread replies go, unless the lookup is slow or fails.
     pub(crate) async fn look_up_reach(&self, ticket: &mut Ticket) {
         let identity = ticket.identity();
         if ticket.is_in_widget()
-            && let Ok(Ok(email)) =
-                timeout(LOOKUP_WAIT, Box::pin(self.current_email(&identity))).await
+            && let Ok(mailbox) = self.mailbox_for(&identity, Some(ticket))
+            && mailbox != SendingMailbox::Missing
+            && let Ok(Ok(book)) = timeout(LOOKUP_WAIT, Box::pin(self.address_book(&identity))).await
         {
-            ticket.reach_at(&email);
+            ticket.reach_at(&book.email_for(None, &mailbox));
         }
     }
 
-    /// Returns the mailbox that writes to a caller, if they may ask for mail.
-    fn mailbox_of(&self, caller: &Principal) -> Result<String, Refusal> {
-        // A link can be forwarded, and the address applies to all of the customer's tickets.
-        if !caller.conversation_id.is_empty() {
-            return Err(permission_denied("a token from a resume link cannot ask for mail"));
-        }
-        let mailbox = self.mailbox_for(&identity_of(caller))?;
-        mailbox.ok_or_else(|| not_allowed("no mailbox can send for this channel account"))
+    /// Returns true if a normalized address can be a customer's.
+    fn can_receive(&self, address: &str) -> Result<bool, Refusal> {
+        Ok(is_address(address) && !is_own(address, &self.own_addresses()?))
     }
 
     /// Returns the writes that store a reply address, and the job that acts on it.
@@ -146,111 +188,200 @@ impl Service {
         writes
     }
 
-    /// Returns the mail with the link that confirms a record's address.
-    fn confirmation(
+    /// Notes a new link to a recipient in the book, and returns the writes that send it.
+    pub(crate) fn link_writes(
         &self,
-        cell: u32,
-        record: &ReplyAddress,
-        mailbox: &str,
+        book: &mut AddressBook,
+        recipient: Address,
         language: &str,
-    ) -> OutboxMessage {
+    ) -> Result<Transaction, Refusal> {
         let context = &self.context;
         let grant = ConfirmationGrant {
-            expires_wall_ms: record.link_expires_wall_ms,
-            customer_key: record.id(),
-            address_hash: record.address_hash(),
-            cell,
+            expires_wall_ms: book.now_ms + LINK_MS,
+            customer_key: book.record.id(),
+            address_hash: book.record.address_hash(&recipient.customer),
+            cell: book.cell,
         };
+        book.record.set_link(LinkedAddress {
+            address: recipient.customer.clone(),
+            is_confirmed: false,
+            link_expires_wall_ms: grant.expires_wall_ms,
+        });
+
         let token = context.sign_token(PURPOSE, &grant.encode_to_vec(), grant.expires_wall_ms);
         let language = locales::closest(language);
         let origin = context.public_url();
         let link = format!("{origin}/confirm-email?language={language}#{token}");
         let subject = locales::text(language, "server.tickets.confirmSubject").to_owned();
-        let recipient = Address { account: mailbox.to_owned(), customer: record.address().into() };
-        OutboxMessage {
-            thread: format!("confirmation/{}/{}", grant.address_hash, grant.expires_wall_ms),
+        let ConfirmationGrant { address_hash, expires_wall_ms, .. } = &grant;
+        let mail = OutboxMessage {
+            thread: format!("{CONFIRMATION_THREAD_PREFIX}{address_hash}/{expires_wall_ms}"),
             sequence: 1,
-            customer: record.identity(),
+            customer: book.record.identity(),
             recipient: Some(recipient),
             purpose: Purpose::Announcement,
             language: language.to_owned(),
             text: locales::format(language, "server.tickets.confirmText", &[("link", &*link)]),
             credential: Some(credential_of(&grant)),
             mail: OutboxMail { subject, ..OutboxMail::default() },
-            // After an outage, the links of several days must not arrive together.
-            give_up_ms: context.now_ms() + DAY_MS,
+            // The ticket counts on the link for as long as it is valid.
+            give_up_ms: grant.expires_wall_ms,
             ..OutboxMessage::default()
-        }
+        };
+
+        let mut writes = self.address_writes(book.read.as_ref(), &book.record);
+        context.links.channels.get()?.enqueue(&mut writes, &mail);
+        Ok(writes)
     }
 
-    /// Returns the writes that set the caller's address and send its link.
-    async fn decide_address(
-        &self,
-        address: &str,
-        language: &str,
-        call: &ForwardCall,
-    ) -> Result<(Transaction, Option<CustomerEmail>), Refusal> {
-        let caller = principal(call)?;
-        let identity = identity_of(caller);
-        let (cell, read) = self.address_record(&identity).await?;
-        let mut record = ReplyAddress::or_new(read.as_ref(), &identity);
-        record.choose(address);
-        let mut email = self.email_of(&record).await?;
-        let now_ms = self.context.now_ms();
-        let mut link = None;
-        if !address.is_empty() && !email.confirmed && !record.has_fresh_link(now_ms) {
-            record.link_expires_wall_ms = now_ms + LINK_MS;
-            let mail = self.confirmation(cell, &record, &self.mailbox_of(caller)?, language);
+    /// Counts a link that a visitor asks for, and returns false if a daily limit withholds it.
+    async fn admit_link(&self, address: &str, call: &ForwardCall) -> Result<bool, Refusal> {
+        let counted = async {
             self.context.count_daily(LINKS_PER_CLIENT, &client_of(call), call).await?;
-            match self.context.count_daily(LINKS_PER_RECIPIENT, &recipient_of(address), call).await
-            {
-                Ok(()) => link = Some(mail),
-                Err(refused) if refused.reason() == ErrorReason::RateLimited => {}
-                Err(refused) => return Err(refused),
-            }
-            record.is_link_withheld = link.is_none();
-            email.link_withheld = link.is_none();
+            self.context.count_daily(LINKS_PER_RECIPIENT, &recipient_of(address), call).await
+        };
+        match counted.await {
+            Ok(()) => Ok(true),
+            Err(refused) if refused.reason() == ErrorReason::RateLimited => Ok(false),
+            Err(refused) => Err(refused),
         }
-        let mut writes = self.address_writes(read.as_ref(), &record);
-        if let Some(mail) = &link {
-            self.context.links.channels.get()?.enqueue(&mut writes, mail);
-        }
-        Ok((writes, Some(email)))
     }
 
-    /// Returns the writes that make a transcript wait for the caller's address.
+    /// Gives a ticket its address, and returns the writes to the customer's record with the link.
+    async fn give_address(
+        &self,
+        book: &mut AddressBook,
+        entered: &Entered<'_>,
+        call: &ForwardCall,
+    ) -> Result<(Transaction, CustomerEmail), Refusal> {
+        let Entered { identity, ticket, address, language, sends_link } = *entered;
+        let mailbox = self.mailbox_for(identity, ticket)?;
+
+        // A ticket of another identity, or on another channel, has no address of this caller.
+        let own = ticket.filter(|it| it.is_in_widget() && it.identity() == *identity);
+        let email = book.email_at(address, &mailbox);
+        match own.filter(|_| !address.is_empty()) {
+            Some(ticket) => {
+                let show = |edit: &mut Edit| Ok(edit.show_address(&email));
+                self.change_as(Actor::system(), &ticket.ticket_id, show).await?;
+                if book.record.is_turned_off() {
+                    book.record.address = None;
+                }
+            }
+            None => book.record.choose(address, book.now_ms),
+        }
+
+        let has_fresh_link = book.record.has_link_until(address, book.now_ms + LINK_MS - DAY_MS);
+        let wants_link = sends_link && !address.is_empty() && !email.confirmed && !has_fresh_link;
+        let writes = match mailbox.account() {
+            Some(account) if wants_link && self.admit_link(address, call).await? => {
+                let to = Address { account: account.to_owned(), customer: address.to_owned() };
+                self.link_writes(book, to, language)?
+            }
+            _ => self.address_writes(book.read.as_ref(), &book.record),
+        };
+        Ok((writes, book.email_at(address, &mailbox)))
+    }
+
+    /// Gives a conversation's ticket the address from its visitor's details, unless it has one.
+    pub(crate) async fn take_offered_address(
+        &self,
+        conversation_id: &str,
+        address: &str,
+        sends_link: bool,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let address = normalize::typed_customer(address);
+        if require_own_token(principal(call)?).is_err() || !self.can_receive(&address)? {
+            return Ok(());
+        }
+        let synced = self.sync(conversation_id).await?;
+        let conversation = synced.conversation;
+        let identity = Address { account: conversation.account, customer: conversation.customer };
+        let language = &conversation.language;
+
+        retry_on_conflict!({
+            // A conversation without a message has no ticket yet.
+            let found = match &synced.ticket_id {
+                Some(id) => self.find(id).await?,
+                None => None,
+            };
+            let ticket = found.as_ref().map(|(_, found)| found.value.ticket());
+            let is_open_to_it = |ticket: &Ticket| {
+                let has_other = !ticket.reply_email.is_empty() && ticket.reply_email != address;
+                ticket.is_in_widget() && ticket.identity() == identity && !has_other
+            };
+            let mut book = self.address_book(&identity).await?;
+            let has_chosen = ticket.is_none() && book.record.address.is_some();
+            if !ticket.is_none_or(is_open_to_it) || has_chosen || book.record.is_turned_off() {
+                return Ok(());
+            }
+
+            let entered =
+                Entered { identity: &identity, ticket, address: &address, language, sends_link };
+            let (writes, _) = self.give_address(&mut book, &entered, call).await?;
+            let is_unchanged = book.record == ReplyAddress::or_new(book.read.as_ref(), &identity);
+            if is_unchanged || self.context.store.commit(book.cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        })
+    }
+
+    /// Returns the writes that make a transcript wait for its ticket's address.
     async fn decide_transcript(
         &self,
-        ticket_id: &str,
+        ticket: &Ticket,
         call: &ForwardCall,
     ) -> Result<(Transaction, Option<CustomerEmail>), Refusal> {
         let identity = identity_of(principal(call)?);
-        let (_, read) = self.address_record(&identity).await?;
-        let mut record = ReplyAddress::or_new(read.as_ref(), &identity);
-        let email = self.email_of(&record).await?;
+        let book = self.address_book(&identity).await?;
+        let email = book.email_for(Some(ticket), &self.mailbox_for(&identity, Some(ticket))?);
+        if !email.available {
+            return Err(not_allowed("no mailbox can send for this channel account"));
+        }
         if email.address.is_empty() {
             return Err(not_allowed("the customer has no address; set one with SetMyEmail"));
         }
-        if !record.transcript_ticket_ids.iter().any(|waiting| waiting == ticket_id) {
+
+        let mut record = book.record;
+        if !record.transcript_ticket_ids.contains(&ticket.ticket_id) {
             if record.transcript_ticket_ids.len() >= TRANSCRIPTS_PER_CUSTOMER.per_day {
                 return Err(not_allowed("too many transcripts wait for the confirmation"));
             }
             self.context.count_daily(TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
             self.context.count_daily(TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
-            record.transcript_ticket_ids.push(ticket_id.to_owned());
+            record.transcript_ticket_ids.push(ticket.ticket_id.clone());
         }
-        let writes = self.address_writes(read.as_ref(), &record);
-        Ok((writes, Some(email)))
+        Ok((self.address_writes(book.read.as_ref(), &record), Some(email)))
+    }
+
+    /// Returns the caller's ticket that a request names by one of two IDs, if it names one.
+    async fn ticket_if_named(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+        caller: &Principal,
+    ) -> Result<Option<Ticket>, Refusal> {
+        if ticket_id.is_empty() && conversation_id.is_empty() {
+            return Ok(None);
+        }
+        Ok(self.named_own_ticket(ticket_id, conversation_id, caller).await?.1.value.ticket)
     }
 }
 
-async fn get(service: &Service, call: &ForwardCall) -> Result<v1::GetMyEmailResponse, Refusal> {
+async fn get(
+    service: &Service,
+    ticket_id: &str,
+    call: &ForwardCall,
+) -> Result<v1::GetMyEmailResponse, Refusal> {
     let caller = principal(call)?;
-    let email = if caller.conversation_id.is_empty() {
-        service.current_email(&identity_of(caller)).await?
-    } else {
-        CustomerEmail::default()
-    };
+    if require_own_token(caller).is_err() {
+        return Ok(v1::GetMyEmailResponse { email: Some(CustomerEmail::default()) });
+    }
+    let identity = identity_of(caller);
+    let ticket = service.ticket_if_named(ticket_id, "", caller).await?;
+    let mailbox = service.mailbox_for(&identity, ticket.as_ref())?;
+    let email = service.address_book(&identity).await?.email_for(ticket.as_ref(), &mailbox);
     Ok(v1::GetMyEmailResponse { email: Some(email) })
 }
 
@@ -260,33 +391,50 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetMyEmailResponse, Refusal> {
     let caller = principal(call)?;
-    service.mailbox_of(caller)?;
-    let own = service.own_addresses()?;
+    require_own_token(caller)?;
     let address = normalize::typed_customer(&request.address);
-    let is_valid = address.is_empty() || (is_address(&address) && !is_own(&address, &own));
+    let is_valid = address.is_empty() || service.can_receive(&address)?;
     require(is_valid, "address", "must be the customer's address, like ann@example.com")?;
-    let (cell, _) = service.address_record(&identity_of(caller)).await?;
-    let store = &service.context.store;
+    let ticket =
+        service.ticket_if_named(&request.ticket_id, &request.conversation_id, caller).await?;
+    let identity = identity_of(caller);
+    let (cell, _) = service.address_record(&identity).await?;
     if !caller.verified && !address.is_empty() {
-        store.check_room_for_anonymous(cell)?;
+        service.context.store.check_room_for_anonymous(cell)?;
     }
-    let rule = || Box::pin(service.decide_address(&address, &request.language, call));
-    let email = write_email(service, call, cell, &request.request_id, rule).await?;
+
+    let entered = Entered {
+        identity: &identity,
+        ticket: ticket.as_ref(),
+        address: &address,
+        language: &request.language,
+        sends_link: true,
+    };
+    let rule = || {
+        Box::pin(async {
+            let mut book = service.address_book(&identity).await?;
+            let (writes, email) = service.give_address(&mut book, &entered, call).await?;
+            Ok((writes, Some(email)))
+        })
+    };
+    let ticket_id = ticket.as_ref().map_or("", |ticket| &ticket.ticket_id);
+    let email = write_email(service, call, cell, &request.request_id, ticket_id, rule).await?;
     Ok(v1::SetMyEmailResponse { email })
 }
 
-/// Executes a customer's write, and returns their address.
+/// Executes a customer's write, and returns the address of its ticket.
 async fn write_email<F: Future<Output = Result<(Transaction, Option<CustomerEmail>), Refusal>>>(
     service: &Service,
     call: &ForwardCall,
     cell: u32,
     request_id: &str,
+    ticket_id: &str,
     rule: impl Fn() -> F,
 ) -> Result<Option<CustomerEmail>, Refusal> {
     let store = &service.context.store;
     let written =
         store.write_object(call, cell, request_id, |_| Reference::default(), rule).await?;
-    written.or_read(store, |_| async { Ok(get(service, call).await?.email) }).await
+    written.or_read(store, |_| async { Ok(get(service, ticket_id, call).await?.email) }).await
 }
 
 async fn confirm(
@@ -303,18 +451,17 @@ async fn confirm(
     })?;
     let grant = ConfirmationGrant::decode(token.payload.as_slice()).map_err(|_| invalid())?;
     let read = context.store.get::<ReplyAddress>(grant.cell, &grant.customer_key).await?;
-    let read = read.filter(|read| read.value.address_hash() == grant.address_hash);
     let read = read.ok_or_else(expired)?;
+    let is_granted =
+        |it: &LinkedAddress| read.value.address_hash(&it.address) == grant.address_hash;
+    let linked = read.value.linked().into_iter().find(is_granted).ok_or_else(expired)?;
     if context.is_revoked(&credential_of(&grant)).await? {
         return Err(expired());
     }
-    if !read.value.is_confirmed {
-        let confirmed = ReplyAddress {
-            is_confirmed: true,
-            is_link_withheld: false,
-            link_expires_wall_ms: 0,
-            ..read.value.clone()
-        };
+
+    if !linked.is_confirmed {
+        let mut confirmed = read.value.clone();
+        confirmed.set_link(LinkedAddress { is_confirmed: true, link_expires_wall_ms: 0, ..linked });
         let writes = service.address_writes(Some(&read), &confirmed);
         context.store.commit(grant.cell, writes).await?.ok_or_else(contended)?;
     }
@@ -327,12 +474,13 @@ async fn request_transcript(
     call: &ForwardCall,
 ) -> Result<v1::EmailMyTranscriptResponse, Refusal> {
     let caller = principal(call)?;
-    service.mailbox_of(caller)?;
+    require_own_token(caller)?;
     let (_, found) =
         service.named_own_ticket(&request.ticket_id, &request.conversation_id, caller).await?;
-    let ticket_id = found.value.id();
+    let ticket = found.value.ticket();
     let (cell, _) = service.address_record(&identity_of(caller)).await?;
-    let rule = || Box::pin(service.decide_transcript(&ticket_id, call));
-    let email = write_email(service, call, cell, &request.request_id, rule).await?;
+    let rule = || Box::pin(service.decide_transcript(ticket, call));
+    let email =
+        write_email(service, call, cell, &request.request_id, &ticket.ticket_id, rule).await?;
     Ok(v1::EmailMyTranscriptResponse { email })
 }

@@ -14,6 +14,10 @@ pub const VERIFICATION_CODE_PREFIX: &str = "VERIFY-";
 /// marked as automatic, and an answer to it becomes no request.
 pub const STAFF_THREAD_PREFIX: &str = "staff/";
 
+/// The start of the thread of a link that confirms an address. Such links have daily limits of their
+/// own, so the outbox does not count them as automatic mail.
+pub const CONFIRMATION_THREAD_PREFIX: &str = "confirmation/";
+
 /// A channel account that has an adapter, as customers know it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChannelInfo {
@@ -173,15 +177,47 @@ pub struct CodeMessage<'a> {
     pub credential: &'a Credential,
 }
 
+/// The mailbox that writes to a customer of another channel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SendingMailbox {
+    /// This channel account.
+    Account(String),
+    /// Several could, and an admin must choose.
+    Undecided,
+    /// There is none with the customer's residency.
+    Missing,
+}
+
+impl SendingMailbox {
+    /// Returns the channel account, if one can send.
+    pub fn account(&self) -> Option<&str> {
+        match self {
+            Self::Account(account) => Some(account),
+            Self::Undecided | Self::Missing => None,
+        }
+    }
+}
+
+/// Knows the mailboxes that admins have chosen to send the answers to chats.
+pub trait MailboxChoices: Send + Sync {
+    /// Returns the choice for a channel account from the local replica.
+    fn chosen_mailbox(&self, account: &str) -> Option<String>;
+}
+
 /// Reaches customers on external channels.
 #[async_trait::async_trait]
 pub trait Channels: Send + Sync {
     /// Describes an account from the local replica, or returns `None` if it has no adapter.
     fn info(&self, account: &str) -> Option<ChannelInfo>;
 
-    /// Returns the mailbox that writes to an account's customers: the account itself, its first
-    /// fallback that is a mailbox, or else the first mailbox with the same residency.
-    fn mailbox_for(&self, account: &str) -> Option<String>;
+    /// Returns the mailbox that writes to an account's customers about a ticket in `queue`, which may
+    /// be empty. A mailbox's name never decides.
+    fn mailbox_for(&self, account: &str, queue: &str) -> SendingMailbox;
+
+    /// Returns the other mailboxes that have an account's residency, sorted by name.
+    fn mailboxes_beside(&self, _account: &str) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the addresses and aliases of all mailboxes. They are never recipients.
     fn own_addresses(&self) -> Vec<String> {

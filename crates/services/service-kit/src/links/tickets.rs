@@ -3,6 +3,7 @@
 use proto_api::v1::{
     Attachment, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse,
 };
+use proto_internal::raft::v1::ForwardCall;
 
 use super::{Address, MessageFile};
 use crate::Transaction;
@@ -354,6 +355,18 @@ pub trait Tickets: Send + Sync {
     async fn add_replies(
         &self,
         _page: &mut SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// Gives a conversation's ticket the address that its visitor has entered, unless it has one or the
+    /// address can receive nothing. Without `sends_link`, the link waits for an unread reply.
+    async fn offer_address(
+        &self,
+        _conversation_id: &str,
+        _address: &str,
+        _sends_link: bool,
+        _call: &ForwardCall,
     ) -> Result<(), Refusal> {
         Ok(())
     }

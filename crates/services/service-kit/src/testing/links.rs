@@ -63,8 +63,11 @@ impl Channels for MemoryChannels {
         self.accounts.lock().get(account).cloned()
     }
 
-    fn mailbox_for(&self, account: &str) -> Option<String> {
-        self.info(account)?.is_email.then(|| account.to_owned())
+    fn mailbox_for(&self, account: &str, _: &str) -> crate::SendingMailbox {
+        match self.info(account) {
+            Some(info) if info.is_email => crate::SendingMailbox::Account(account.to_owned()),
+            _ => crate::SendingMailbox::Missing,
+        }
     }
 
     fn enqueue(&self, writes: &mut Transaction, message: &OutboxMessage) {

@@ -115,7 +115,30 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
     .await?;
     let account = MAIL_ACCOUNT.to_owned();
     admin.call(SetStaffMailboxRequest { account, ..Default::default() }).await?;
+    choose_mailboxes(admin).await?;
     offer_callbacks(admin).await
+}
+
+/// Lets each place's mailbox send the answers to its chats.
+async fn choose_mailboxes(admin: &Client) -> anyhow::Result<()> {
+    for place in super::model::PLACES {
+        let account = place.concierge_account.to_owned();
+        let read = widget::v1::GetWidgetSettingsRequest { account: account.clone() };
+        let found = admin.call(read).await?;
+        let settings = widget::v1::WidgetSettings {
+            enabled: true,
+            mailbox: place.mailbox.to_owned(),
+            ..found.settings.unwrap_or_default()
+        };
+        let request = widget::v1::SetWidgetSettingsRequest {
+            account,
+            settings: Some(settings),
+            revision: found.revision,
+            ..Default::default()
+        };
+        admin.call(request).await?;
+    }
+    Ok(())
 }
 
 /// Lets visitors ask for a call.

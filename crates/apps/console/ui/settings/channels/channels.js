@@ -26,6 +26,7 @@ import { t as routing } from "../routing/messages.js";
 import { announce, saveRouting } from "../routing/save.js";
 import { LineForm } from "../voice/line.js";
 import { t as voice } from "../voice/messages.js";
+import { t as widgetText } from "../widget/messages.js";
 import { WidgetForm, loadWidget } from "../widgets.js";
 import { PATH, accountsOf, channelPath, isOfKind, kindOf, offersCallbacks, queueOf, typeName } from "./accounts.js";
 import { AddChannel } from "./add.js";
@@ -91,18 +92,22 @@ function siteBadges({ sites, health }) {
   return html`<span class="badges">${sites.map(({ site, health }) => healthBadge(health, siteName(site)))}</span>`;
 }
 
-/** Returns the routing configuration, the bots, and the accounts whose chat widget is on. */
+/** Returns the routing configuration, the bots, the accounts whose chat widget is on, and those that lack a mailbox. */
 async function loadDetails() {
   const [{ config }, bots] = await Promise.all([loadRouting(), loadBots()]);
   const chats = accountsOf(config, "chat");
   const widgets = await Promise.all(chats.map((account) => loadWidget(account)));
-  return { config, bots, liveChats: chats.filter((_, at) => widgets[at]?.settings?.enabled) };
+  const liveChats = chats.filter((_, at) => widgets[at]?.settings?.enabled);
+  return { config, bots, liveChats, undecided: chats.filter((_, at) => widgets[at]?.needsMailbox) };
 }
 
-/** @param {channels.Channel} channel @param {string[] | undefined} liveChats */
-function statusOf(channel, liveChats) {
-  if (kindOf(channel) === "chat")
-    return liveChats ? (liveChats.includes(channel.account) ? badge(shared("on"), "ok") : badge(shared("off"))) : "";
+/** @param {channels.Channel} channel @param {{liveChats: string[], undecided: string[]} | undefined} details */
+function statusOf(channel, details) {
+  if (kindOf(channel) === "chat") {
+    if (!details?.liveChats.includes(channel.account)) return details ? badge(shared("off")) : "";
+    const warning = details.undecided.includes(channel.account) && badge(widgetText("chooseMailbox"), "warn");
+    return html`<span class="badges">${badge(shared("on"), "ok")}${warning}</span>`;
+  }
   const needsProvider = !isOfKind(channel.channel, "app") && !isOfKind(channel.channel, "voice");
   if (!channel.adapter && !needsProvider) return "";
   return html`<span class="badges">${healthBadge(channel.health)}${receivingBadge(channel)}<${SignInAgain} channel=${channel} /></span>`;
@@ -128,7 +133,7 @@ function ChannelList() {
           [shared("name"), nameOf],
           [t("blockKind"), (channel) => typeName(kindOf(channel) === "provider" ? channel.adapter : channel.channel)],
           [routing("queue"), ({ account }) => (details ? queueName(queueOf(details.config, account)) : "")],
-          [shared("status"), (channel) => statusOf(channel, details?.liveChats)],
+          [shared("status"), (channel) => statusOf(channel, details)],
           [t("bot"), ({ account }) => (hasBot(account) ? badge(shared("on"), "ok") : "")],
           ...bySite,
         ],

@@ -55,16 +55,22 @@ export function CallbackForm({ session, conversationId, onDone, onCancel }) {
       text: value("text"),
       displayName: displayName || value("name"),
       language,
+      ...(conversationId ? {} : session.consent()),
     };
     const content = JSON.stringify(request);
     if (content !== attempt.current.content) attempt.current = { content, requestId: newId() };
     void action.run(async () => {
       const options = { signal: session.signal, patienceMs: 8_000 };
-      const response = await connection.call(
-        "CallbackService/RequestCallback",
-        { ...request, requestId: attempt.current.requestId },
-        options,
-      );
+      const response = await connection
+        .call("CallbackService/RequestCallback", { ...request, requestId: attempt.current.requestId }, options)
+        .catch(async (error) => {
+          // The callback's form can disappear while the customer is asked, and starts with the draft.
+          if (error.metadata?.field === "consent") {
+            session.draft.value = request.text;
+            await session.askAgain();
+          }
+          throw error;
+        });
       onDone();
       if (!conversationId) showOpened(session, response.conversationId);
     });

@@ -22,6 +22,7 @@ export function Offers({ session, onOpened }) {
   const hasReason =
     widget.value?.availability === "AVAILABILITY_CLOSED" || notices.value.some((notice) => notice.offerCallback);
   return html`${options.value.identity && html`<${Moved} session=${session} />`}
+    ${onOpened && session.needsForm.value && preChat.value && html`<${preChat.value.Again} session=${session} />`}
     ${
       !preChat.value?.isDue(session) &&
       (onOpened || !(conversationId || conversation.ticketId.value)) &&

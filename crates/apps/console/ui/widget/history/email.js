@@ -4,17 +4,35 @@ import { Field } from "../../components/field.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
+import { html, signal, useEffect, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
 import { t as extras } from "../extras/messages.js";
 import { extraIcon, useIsVisible } from "../extras/parts.js";
 import { t as main } from "../messages.js";
-import { Problem } from "../parts.js";
+import { Problem, widget } from "../parts.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../session.js").Session} Session */
 
 /** How often the widget looks whether the link was followed. */
 const CONFIRMATION_POLL_MS = 5_000;
+
+/** Counts the addresses that this page has given. */
+const changes = signal(0);
+
+/** Leaves out a request's ticket while a node may not know the field. @template T @param {T} ticket */
+const ifUpgraded = (ticket) => (widget.peek()?.upgraded ? ticket : {});
+
+/**
+ * Gives a request the address that its answers go to. Later requests from this browser start with it.
+ * @param {Session} session @param {{ticketId: string} | {conversationId: string}} ticket @param {string} address
+ */
+export async function giveAddress(session, ticket, address) {
+  const request = { requestId: newId(), address, language: language.peek(), ...ifUpgraded(ticket) };
+  const { email } = await connection.call("TicketService/SetMyEmail", request, { signal: session.signal });
+  if (address) session.entered.value = { ...session.entered.peek(), email: address };
+  changes.value += 1;
+  return email;
+}
 
 /** @param {import("../../lib/connect.js").ApiError} error */
 function problemText({ reason }) {
@@ -63,29 +81,28 @@ function AddressState({ email: { address, confirmed, linkWithheld }, onChange })
   </div>`;
 }
 
-/** Loads the customer's address, and again until it is confirmed. @param {Session} session */
-function useEmail(session) {
+/** Loads a ticket's address, and again until it is confirmed. @param {Session} session @param {string} ticketId */
+function useEmail(session, ticketId) {
   const [email, setEmail] = useState(/** @type {tickets.CustomerEmail | undefined} */ (undefined));
   const isVisible = useIsVisible();
   const isAwaited = !!email?.address && !email.confirmed && isVisible;
   const { data, reload } = useQuery(
-    async (signal) => (session.isResumed ? undefined : connection.call("TicketService/GetMyEmail", {}, { signal })),
+    async (signal) =>
+      session.isResumed ? undefined : connection.call("TicketService/GetMyEmail", ifUpgraded({ ticketId }), { signal }),
     [],
     isAwaited ? CONFIRMATION_POLL_MS : 0,
   );
   useEffect(() => setEmail(data?.email), [data]);
+  // The forms give their address after the conversation has opened.
+  useEffect(reload, [changes.value, session.conversation.shared.value.isDescribed]);
   /** @param {string} address */
-  async function save(address) {
-    const request = { requestId: newId(), address, language: language.peek() };
-    setEmail((await connection.call("TicketService/SetMyEmail", request, { signal: session.signal })).email);
-    reload();
-  }
+  const save = async (address) => setEmail(await giveAddress(session, { ticketId }, address));
   return { email, save };
 }
 
 /** Shows nothing if no mailbox can send. @param {{session: Session, ticket: tickets.CustomerTicket, offersTranscript: boolean}} props */
 export function ByEmail({ session, ticket, offersTranscript }) {
-  const { email, save } = useEmail(session);
+  const { email, save } = useEmail(session, ticket.ticketId);
   const [purpose, setPurpose] = useState(/** @type {"" | "answers" | "transcript"} */ (""));
   const [hasAsked, setAsked] = useState(false);
   const action = useAction();
@@ -116,12 +133,13 @@ export function ByEmail({ session, ticket, offersTranscript }) {
     </div>`;
   }
   const awaitsAnswer = ticket.inWidget && ticket.status !== "TICKET_STATUS_RESOLVED";
-  const showsAddress = !!email.address && (awaitsAnswer || (hasAsked && !email.confirmed));
-  const onTranscript = () => (email.address ? action.run(askForTranscript) : go("transcript"));
+  const showsAddress = !!email.address && (awaitsAnswer || (hasAsked && !email.confirmed && !email.linkWithheld));
+  const onTranscript = () => (email.address && !email.linkWithheld ? action.run(askForTranscript) : go("transcript"));
+  const transcriptState = email.confirmed ? "transcriptSent" : email.linkWithheld ? "emailLimit" : "transcriptWaits";
   return html`<div ref=${root} class="stack by-email" tabindex="-1">
     <div class="stack" aria-live="polite">
       ${showsAddress && html`<${AddressState} email=${email} onChange=${() => go("answers")} />`}
-      ${hasAsked && html`<p class="event wrap">${t(email.confirmed ? "transcriptSent" : "transcriptWaits", { address: email.address })}</p>`}
+      ${hasAsked && html`<p class="event wrap">${t(transcriptState, { address: email.address })}</p>`}
     </div>
     ${awaitsAnswer && !email.address && html`<button type="button" class="btn" onClick=${() => go("answers")}>${extraIcon("mail")}${t("offerEmail")}</button>`}
     ${offersTranscript && !hasAsked && html`<button type="button" class="btn ghost" aria-busy=${action.busy} onClick=${onTranscript}>${t("offerTranscript")}</button>`}

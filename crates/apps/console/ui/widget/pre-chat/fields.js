@@ -4,7 +4,7 @@ import { Checkbox, Field } from "../../components/field.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
 import { t } from "../messages.js";
-import { widget } from "../parts.js";
+import { catchFocus, widget } from "../parts.js";
 
 /** @typedef {import("../session.js").Session} Session */
 
@@ -20,19 +20,21 @@ function translated(text) {
 /** @param {string} text */
 const shown = (text) => stripBidiControls(translated(text));
 
-/** @param {{question: widget.PreChatField}} props */
-function Question({ question: { label, kind, required, choices } }) {
+/** @param {{question: widget.PreChatField, answer?: string}} props */
+function Question({ question: { label, kind, required, choices }, answer }) {
   const control = {
     label: required ? shown(label) : t("optional", { label: shown(label) }),
     name: `answer ${label}`,
     required,
   };
-  if (kind === "PRE_CHAT_FIELD_KIND_CHECKBOX") return html`<${Checkbox} ...${control} value="true" />`;
-  if (kind === "PRE_CHAT_FIELD_KIND_NUMBER") return html`<${Field} ...${control} type="number" step="any" />`;
+  if (kind === "PRE_CHAT_FIELD_KIND_CHECKBOX")
+    return html`<${Checkbox} ...${control} value="true" defaultChecked=${answer === "true"} />`;
+  if (kind === "PRE_CHAT_FIELD_KIND_NUMBER")
+    return html`<${Field} ...${control} type="number" step="any" defaultValue=${answer} />`;
   if (kind !== "PRE_CHAT_FIELD_KIND_CHOICE")
-    return html`<${Field} ...${control} ...${required ? NOT_BLANK : {}} maxlength="250" autocomplete="off" dir="auto" />`;
+    return html`<${Field} ...${control} ...${required ? NOT_BLANK : {}} maxlength="250" autocomplete="off" dir="auto" defaultValue=${answer} />`;
   return html`<${Field} as="select" ...${control}>
-    <option value="" />${choices.map((choice) => html`<option key=${choice} value=${choice}>${shown(choice)}</option>`)}
+    <option value="" />${choices.map((choice) => html`<option key=${choice} value=${choice} defaultSelected=${choice === answer}>${shown(choice)}</option>`)}
   <//>`;
 }
 
@@ -45,17 +47,20 @@ export function Fields({ session }) {
     <${OwnFields} />`;
 }
 
-/** The company's questions, its consent box and the link to its privacy policy. */
-export function OwnFields() {
+/**
+ * The company's questions, its consent box and the link to its privacy policy. A box whose text changes is cleared.
+ * @param {{answers?: Input<widget.PreChatAnswer>[]}} props
+ */
+export function OwnFields({ answers = [] }) {
   const { fields = [], consent, privacyUrl } = widget.value?.appearance ?? {};
   return html`
-    ${fields.map((question) => html`<${Question} key=${question.label} question=${question} />`)}
-    ${consent && html`<${Checkbox} label=${shown(consent)} name="consent" required />`}
+    ${fields.map((question) => html`<${Question} key=${question.label} question=${question} answer=${answers.find(({ label }) => label === question.label)?.value} />`)}
+    ${consent && html`<${Checkbox} key=${consent} label=${shown(consent)} name="consent" required />`}
     ${privacyUrl && html`<p class="sm"><a class="link" href=${privacyUrl} target="_blank" rel="noopener noreferrer">${t("privacy")}</a></p>`}`;
 }
 
 /** Returns true if the company has questions or a consent box, which apply to each new conversation. */
-const hasOwnFields = () => !!(widget.value?.appearance?.fields[0] || widget.value?.appearance?.consent);
+export const hasOwnFields = () => !!(widget.value?.appearance?.fields[0] || widget.value?.appearance?.consent);
 
 /** Returns true if a new conversation must begin with the form. @param {Session} session */
 export const isDue = (session) => hasOwnFields() && !session.entered.value.form;
@@ -75,4 +80,28 @@ export function keep(session, element) {
     email: read("email") || earlier.email,
     form: hasOwnFields() ? { answers, consent: translated(consent) } : undefined,
   };
+}
+
+/** Goes on with what has waited for the form: the unsent messages, or the answers of an open conversation. @param {Session} session */
+export function resume(session) {
+  const { conversation, needsForm, outbox } = session;
+  needsForm.value = false;
+  if (outbox.entries.peek().some((entry) => entry.introduction && !entry.isStored)) void outbox.flush();
+  else if (conversation.id.peek()) session.describe().catch(() => {});
+}
+
+/** Shows the form again after the server has asked for it, with the earlier answers. @param {{session: Session}} props */
+export function Again({ session }) {
+  /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
+  function submit(event) {
+    event.preventDefault();
+    keep(session, event.currentTarget);
+    resume(session);
+  }
+  const first = (/** @type {HTMLElement | null} */ form) => catchFocus(form?.querySelector("input, select") ?? null);
+  return html`<form class="box lift stack" ref=${first} onSubmit=${submit}>
+    <p role="alert">${t("formNeeded")}</p>
+    <${OwnFields} answers=${session.entered.peek().form?.answers} />
+    <button class="btn primary big">${t("continue")}</button>
+  </form>`;
 }

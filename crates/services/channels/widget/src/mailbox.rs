@@ -1,0 +1,34 @@
+//! The mailbox that an admin has chosen to send a widget's answers, and whether one must be chosen.
+
+use proto_api::v1::Refusal;
+use service_kit::{MailboxChoices, SendingMailbox, require};
+
+use crate::Widgets;
+use crate::stored::Widget;
+
+impl MailboxChoices for Widgets {
+    fn chosen_mailbox(&self, account: &str) -> Option<String> {
+        let widget = self.context.store.local_settings::<Widget>(account).ok()?;
+        Some(widget.decode_settings().ok()?.mailbox).filter(|mailbox| !mailbox.is_empty())
+    }
+}
+
+impl Widgets {
+    /// Returns the mailboxes that can send an account's answers.
+    pub(crate) fn mailboxes(&self, account: &str) -> Result<Vec<String>, Refusal> {
+        Ok(self.context.links.channels.get()?.mailboxes_beside(account))
+    }
+
+    /// Returns true if several mailboxes could send an account's answers, and nothing decides.
+    pub(crate) fn needs_mailbox(&self, account: &str) -> Result<bool, Refusal> {
+        Ok(self.context.links.channels.get()?.mailbox_for(account, "") == SendingMailbox::Undecided)
+    }
+
+    /// Checks a new choice. The stored one passes, so that a removed mailbox blocks no other change.
+    pub(crate) fn check_mailbox(&self, account: &str, mailbox: &str) -> Result<(), Refusal> {
+        let is_valid = mailbox.is_empty()
+            || self.chosen_mailbox(account).is_some_and(|stored| stored == mailbox)
+            || self.mailboxes(account)?.iter().any(|known| known == mailbox);
+        require(is_valid, "settings.mailbox", "must be a connected mailbox with the same residency")
+    }
+}
