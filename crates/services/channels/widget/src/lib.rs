@@ -59,6 +59,7 @@ pub fn register(
     let choices: Arc<dyn MailboxChoices> = widgets.clone();
     context.links.mailbox_choices.set(&choices);
     service_kit::use_links!(registry, context.links, [channels, tickets]);
+    context.problems.add_source(&widgets);
     registry.serve(&v1::SCHEMA, &[declare], widgets.clone());
     widgets
 }

@@ -1,5 +1,6 @@
 //! The mailbox that an admin has chosen to send a widget's answers, and whether one must be chosen.
 
+use ports::ProblemSource;
 use proto_api::v1::Refusal;
 use service_kit::{MailboxChoices, SendingMailbox, require};
 
@@ -10,6 +11,28 @@ impl MailboxChoices for Widgets {
     fn chosen_mailbox(&self, account: &str) -> Option<String> {
         let widget = self.context.store.local_settings::<Widget>(account).ok()?;
         Some(widget.decode_settings().ok()?.mailbox).filter(|mailbox| !mailbox.is_empty())
+    }
+}
+
+impl ProblemSource for Widgets {
+    fn problems(&self) -> Vec<String> {
+        let config = self.context.cluster.routing_config();
+        let mut problems = Vec::new();
+        for account in config.iter().flat_map(|config| config.channel_accounts.keys()) {
+            let account = account.as_str();
+            if self.enabled(account).is_ok() && self.needs_mailbox(account).unwrap_or(false) {
+                let names = self.mailboxes(account).unwrap_or_default().join("|");
+                problems.push(format!(
+                    "the visitors of {account} get no answer by email until you choose its sender: \
+                     antiphon channel widget set {account} --mailbox {names}"
+                ));
+            }
+        }
+        problems
+    }
+
+    fn is_service(&self) -> bool {
+        true
     }
 }
 
