@@ -37,6 +37,7 @@ use requests::metrics::RpcMetrics;
 
 pub use audited::CallAudit;
 pub use cluster::check_routing_config_offline;
+pub use customer::AddressForms;
 pub use page_tokens::PageTokens;
 pub use registry::StreamRegistry;
 pub use request_types::RequestTypes;
@@ -66,6 +67,8 @@ pub struct EdgeDeps {
     pub stats_source: Arc<dyn StatsSource>,
     /// Maps customers and agents to cells.
     pub locator: Arc<dyn CellLocator>,
+    /// Converts the addresses that callers give.
+    pub address_forms: Arc<dyn AddressForms>,
     /// The registry of this node's open client streams.
     pub streams: StreamRegistry,
     /// The RPC metrics of this node.

@@ -21,5 +21,5 @@ mod metrics_test;
 pub mod server;
 mod shifts;
 
-pub use edge::{CallAudit, Edge, EdgeDeps, PageTokens, RequestTypes, StreamRegistry};
+pub use edge::{AddressForms, CallAudit, Edge, EdgeDeps, PageTokens, RequestTypes, StreamRegistry};
 pub use server::{AccessControl, OriginPolicy, routes, with_client_network, with_cors};

@@ -585,6 +585,7 @@ async fn serve_clients(
         consents: features.consents.clone(),
         stats_source,
         locator: Arc::new(shard_map.with_control_sync(services.control_sync.clone())),
+        address_forms: features.address_forms.clone(),
         streams: services.streams.clone(),
         rpc: rpc.clone(),
         tracer: env.tracer.clone(),

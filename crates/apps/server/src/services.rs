@@ -29,6 +29,7 @@ pub(crate) struct Services {
     pub(crate) audit: Arc<dyn AuditLog>,
     pub(crate) tickets: tickets::Ports,
     pub(crate) consents: Arc<dyn ports::Consents>,
+    pub(crate) address_forms: Arc<dyn api::AddressForms>,
     files: Arc<dyn ports::FileDescriptions>,
     pub(crate) addresses: addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
@@ -37,6 +38,17 @@ pub(crate) struct Services {
     pub(crate) routes: Vec<axum::Router>,
     pub(crate) runner: Arc<Runner>,
     pub(crate) metrics: telemetry::metrics::Registry,
+}
+
+/// Gives the edge the forms that the services have for addresses.
+struct AccountForms(ServiceContext);
+
+#[async_trait::async_trait]
+impl api::AddressForms for AccountForms {
+    async fn spellings(&self, account: &str, given: &str) -> Vec<String> {
+        let spellings = self.0.spellings_of(account, given).await;
+        spellings.into_iter().map(|spelling| spelling.customer).collect()
+    }
 }
 
 fn auth_deps(
@@ -129,6 +141,7 @@ pub(crate) async fn start(
         audit,
         tickets,
         consents: widgets,
+        address_forms: Arc::new(AccountForms(context.clone())),
         files,
         addresses,
         console,

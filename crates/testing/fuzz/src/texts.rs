@@ -146,9 +146,12 @@ pub fn tokens(data: &[u8]) {
         assert_eq!(cell_handlers::PageCursor::parse(&cursor.token()), Ok(Some(cursor)));
     }
     let cells = [1, 2, u32::MAX].map(CellId);
-    if let Ok(cursors) = merge_pages::cell_cursors(&cells, text) {
+    if let Ok(cursors) = merge_pages::cell_cursors(&cells, 2, text) {
         assert!(cursors.keys().all(|cell| cells.contains(cell)));
-        assert_eq!(merge_pages::cell_cursors(&cells, &merge_pages::token(&cursors)), Ok(cursors));
+        assert_eq!(
+            merge_pages::cell_cursors(&cells, 2, &merge_pages::token(&cursors)),
+            Ok(cursors)
+        );
     }
     let search =
         SearchArchiveRequest { page_token: text.to_owned(), ..SearchArchiveRequest::default() };

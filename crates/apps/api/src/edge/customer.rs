@@ -3,7 +3,8 @@
 //! The other calls go straight to the conversation's cell, and are declared in `cell-handlers`.
 
 use proto_api::v1::{
-    OpenRequest, OpenResponse, Refusal, StreamConversationRequest, StreamConversationResponse,
+    OpenRequest, OpenResponse, Principal, Refusal, StreamConversationRequest,
+    StreamConversationResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
@@ -18,11 +19,33 @@ use super::stream::{self, Responses};
 use crate::grpc_web::inbound_stream;
 use crate::server::WriteBudget;
 
+/// Converts a caller's addresses to the form that their channel account has for them.
+#[async_trait::async_trait]
+pub trait AddressForms: Send + Sync {
+    /// Returns an address in its account's form, and then the other spellings under which it can
+    /// have conversations.
+    async fn spellings(&self, account: &str, given: &str) -> Vec<String>;
+}
+
 pub(super) fn declare(handlers: &mut Handlers<Edge>) {
     handlers.add::<OpenRequest>(|edge, request, call| Box::pin(edge.open(request, call)));
 }
 
 impl Edge {
+    /// Returns the spellings of the customer that a request names, of which there is at least one.
+    /// A service names a stored identity, so it gets exactly that one.
+    pub(super) async fn spellings(
+        &self,
+        account: &str,
+        customer: &str,
+        call: &ForwardCall,
+    ) -> Vec<String> {
+        if customer.is_empty() || call.principal.as_deref().is_some_and(Principal::is_service) {
+            return vec![customer.to_owned()];
+        }
+        self.0.address_forms.spellings(account, customer).await
+    }
+
     /// Opens a conversation in the customer's cell, and adds the endpoints to the response.
     async fn open(
         &self,
@@ -30,6 +53,8 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
         let mut request = normalize::open(request.clone());
+        let spellings = self.spellings(&request.account, &request.customer, call).await;
+        request.customer = spellings.into_iter().next().unwrap_or_default();
         // The token determines the customer, and so the cell. The leader refuses any caller that
         // may act for no customer.
         let access = CustomerAccess::of(call.principal.as_deref()).ok();

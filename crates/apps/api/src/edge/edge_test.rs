@@ -63,6 +63,24 @@ async fn open_and_search_forward_the_same_normalized_customer() {
 }
 
 #[tokio::test]
+async fn open_uses_the_form_of_the_account_and_a_search_every_spelling() {
+    let (edge, fake) = edge();
+    let empty = Ok(encode(&OpenResponse::default()));
+    fake.answers.lock().unwrap().extend(vec![empty; 3]);
+    let (account, customer) = ("whatsapp".to_owned(), "+15550100001".to_owned());
+    let open = OpenRequest { account: account.clone(), customer: customer.clone(), ..an_open() };
+    edge.unary(Request::new(open)).await.expect("open");
+    let search = SearchArchiveRequest { account, customer, ..SearchArchiveRequest::default() };
+    edge.unary(Request::new(search)).await.expect("search");
+
+    let calls = fake.calls.lock().unwrap();
+    assert_eq!(calls[0].request::<OpenRequest>().unwrap().customer, "15550100001");
+    let searches = calls[1..].iter().map(|call| call.request::<SearchArchiveRequest>().unwrap());
+    let searched = Vec::from_iter(searches.map(|search| search.customer));
+    assert_eq!(searched, ["15550100001", "+15550100001"]);
+}
+
+#[tokio::test]
 async fn unknown_state_filter_is_refused() {
     let (edge, _fake) = edge();
     let list = ListConversationsRequest { state: 99, ..ListConversationsRequest::default() };

@@ -133,6 +133,15 @@ impl ports::Consents for FakeDeps {
     }
 }
 
+/// The account `whatsapp` writes its numbers without a plus sign.
+#[async_trait::async_trait]
+impl super::AddressForms for FakeDeps {
+    async fn spellings(&self, account: &str, given: &str) -> Vec<String> {
+        let digits = given.strip_prefix('+').filter(|_| account == "whatsapp");
+        digits.into_iter().chain([given]).map(str::to_owned).collect()
+    }
+}
+
 impl ClusterInfo for FakeDeps {
     fn endpoints(&self) -> Vec<Endpoint> {
         vec![remote_endpoint()]
@@ -266,6 +275,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         stats_source: fake.clone(),
         compute: platform::Compute::inline(),
         locator,
+        address_forms: fake.clone(),
         streams: StreamRegistry::new(2),
         rpc: Arc::new(requests::metrics::RpcMetrics::new([&proto_api::v1::SCHEMA])),
         tracer: platform::Tracer::default(),

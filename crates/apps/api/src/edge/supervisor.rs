@@ -19,7 +19,7 @@ use types::ids::CellId;
 
 use super::Edge;
 use super::calls::with_timeout_at_most;
-use super::merge_pages::{self, CellPage};
+use super::merge_pages::{self, CellCursors, CellPage, Source};
 use crate::shifts;
 
 pub(super) fn declare(handlers: &mut Handlers<Edge>) {
@@ -66,9 +66,9 @@ fn all_cells<R: Rpc>(handlers: &mut Handlers<Edge>, handler: Handler<Edge, R>) {
 }
 
 /// The results of a request sent to several cells.
-pub(super) struct CellResponses<T> {
+pub(super) struct CellResponses<T, K = CellId> {
     /// The response of each cell that responded.
-    pub(super) responses: Vec<(CellId, T)>,
+    pub(super) responses: Vec<(K, T)>,
     /// The names of the cells that did not respond.
     pub(super) missing: Vec<String>,
 }
@@ -97,27 +97,38 @@ impl Edge {
         requests: Vec<(CellId, R)>,
         call: &ForwardCall,
     ) -> Result<CellResponses<R::Response>, Refusal> {
+        self.fan_out_by(requests, |cell| cell, call).await
+    }
+
+    /// Like [`Self::fan_out`], for requests of which several can go to the same cell.
+    async fn fan_out_by<K: Copy, R: Rpc>(
+        &self,
+        requests: Vec<(K, R)>,
+        cell_of: fn(K) -> CellId,
+        call: &ForwardCall,
+    ) -> Result<CellResponses<R::Response, K>, Refusal> {
         let call = &match requests.len() {
             0 | 1 => call.clone(),
             _ => with_timeout_at_most(call, limits::CELLS_WAIT),
         };
         // If the list of cells may be incomplete, report its source as missing too.
         let unsynced = self.locator().unsynced_source();
-        let pending = requests.into_iter().map(|(cell, request)| async move {
-            let answer = self.forward(cell.0, &request, call).await;
-            (cell, answer)
+        let pending = requests.into_iter().map(|(key, request)| async move {
+            let answer = self.forward(cell_of(key).0, &request, call).await;
+            (key, answer)
         });
         let mut answers =
             CellResponses { responses: Vec::new(), missing: Vec::from_iter(unsynced) };
         let mut refused = None;
-        for (cell, answer) in join_all(pending).await {
+        for (key, answer) in join_all(pending).await {
             match answer {
-                Ok(answer) => answers.responses.push((cell, answer)),
+                Ok(answer) => answers.responses.push((key, answer)),
                 Err(refusal) => {
                     // A refusal without a retry hint means that the cell has no matching data, not
                     // that it is missing.
-                    if refusal.retry_after_ms > 0 {
-                        answers.missing.push(self.locator().cell_name(cell));
+                    let name = self.locator().cell_name(cell_of(key));
+                    if refusal.retry_after_ms > 0 && !answers.missing.contains(&name) {
+                        answers.missing.push(name);
                     }
                     refused.get_or_insert(refusal);
                 }
@@ -296,6 +307,24 @@ impl Edge {
         Ok(result)
     }
 
+    async fn cursors(&self, spellings: &[String], token: &str) -> Result<CellCursors, Refusal> {
+        merge_pages::cell_cursors(&self.cells().await, spellings.len(), token)
+    }
+
+    /// Asks each source for its next page. `page_of` makes the request from a spelling and a cursor.
+    async fn read_pages<R: Rpc>(
+        &self,
+        cursors: &CellCursors,
+        spellings: &[String],
+        page_of: impl Fn(String, String) -> R,
+        call: &ForwardCall,
+    ) -> Result<CellResponses<R::Response, Source>, Refusal> {
+        let requests = cursors.iter().map(|(source, cursor)| {
+            (*source, page_of(spellings[source.spelling].clone(), cursor.clone()))
+        });
+        self.fan_out_by(requests.collect(), |source| source.cell, call).await
+    }
+
     async fn list_conversations(
         &self,
         request: &ListConversationsRequest,
@@ -305,17 +334,18 @@ impl Edge {
         ConversationState::try_from(request.state)
             .map_err(|_| field_invalid("state", "is not a conversation state"))?;
         validate::name_or_empty("agent", &request.agent)?;
-        let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
-        let requests = cursors.iter().map(|(cell, cursor)| {
-            let page_token = cursor.clone();
-            let request = ListConversationsRequest { page_token, ..request.clone() };
-            (*cell, request)
-        });
-        let answers = self.fan_out(requests.collect(), call).await?;
+        let spellings = self.spellings(&request.account, &request.customer, call).await;
+        let cursors = self.cursors(&spellings, &request.page_token).await?;
+        let page_of = |customer, page_token| ListConversationsRequest {
+            customer,
+            page_token,
+            ..request.clone()
+        };
+        let answers = self.read_pages(&cursors, &spellings, page_of, call).await?;
         let applied = answers.responses.iter().map(|(_, answer)| answer.applied_index);
         let applied_index = applied.sum();
-        let parts = answers.responses.into_iter().map(|(cell, answer)| CellPage {
-            cell,
+        let parts = answers.responses.into_iter().map(|(source, answer)| CellPage {
+            source,
             rows: answer.conversations,
             next: answer.next_page_token,
         });
@@ -342,22 +372,28 @@ impl Edge {
         }
         validate::name_or_empty("account", &request.account)?;
         validate::name_or_empty("agent", &request.agent)?;
-        let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
-        let requests = cursors.iter().map(|(cell, cursor)| {
-            let page_token = cursor.clone();
-            let request = SearchArchiveRequest { page_token, ..request.clone() };
-            (*cell, request)
-        });
-        let answers = self.fan_out(requests.collect(), call).await?;
+        let spellings = self.spellings(&request.account, &request.customer, call).await;
+        let cursors = self.cursors(&spellings, &request.page_token).await?;
+        let page_of =
+            |customer, page_token| SearchArchiveRequest { customer, page_token, ..request.clone() };
+        let answers = self.read_pages(&cursors, &spellings, page_of, call).await?;
         let mut found = SearchArchiveResponse {
             missing_cells: answers.missing,
             ..SearchArchiveResponse::default()
         };
         let mut parts = Vec::new();
-        for (cell, answer) in answers.responses {
+        for (source, answer) in answers.responses {
             found.damaged += answer.damaged;
-            found.lost.extend(answer.lost);
-            parts.push(CellPage { cell, rows: answer.conversations, next: answer.next_page_token });
+            for lost in answer.lost {
+                if !found.lost.contains(&lost) {
+                    found.lost.push(lost);
+                }
+            }
+            parts.push(CellPage {
+                source,
+                rows: answer.conversations,
+                next: answer.next_page_token,
+            });
         }
         let size = limits::ARCHIVE_PAGE.size(request.page_size);
         (found.conversations, found.next_page_token) =

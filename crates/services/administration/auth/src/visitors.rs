@@ -136,6 +136,7 @@ async fn create(
             let (mut identity, secret) = verify_identity(auth, request).await?;
             expires_wall_ms = expires_wall_ms.min(jwt::wall_ms(identity.exp));
             let others = identity.identities.take().unwrap_or_default();
+            identity.sub = auth.context.identity(&request.account, &identity.sub).await.customer;
             let visitor = verified_visitor(&request.account, identity)?;
             link_identities(auth, &visitor, others).await?;
             let lifetime_ms = expires_wall_ms.saturating_sub(now_ms);

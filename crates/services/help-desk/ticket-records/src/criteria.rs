@@ -49,6 +49,17 @@ impl<'a> Criteria<'a> {
         }
     }
 
+    /// Returns the same criteria for another customer on the filter's account.
+    pub fn with_customer(&self, customer: String) -> Self {
+        let filter = TicketFilter { customer, ..self.filter.clone() };
+        Self {
+            narrowing: self.narrowing.clone(),
+            parent_id: self.parent_id.clone(),
+            by_creation: self.by_creation,
+            ..Self::new(self.policy, self.caller, filter)
+        }
+    }
+
     /// Chooses the order that a request asks for.
     pub fn sort_by(&mut self, order: TicketOrder) {
         self.by_creation = !self.is_search()

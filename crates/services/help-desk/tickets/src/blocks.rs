@@ -11,12 +11,12 @@ use requests::errors::{field_invalid, permission_denied};
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
 use service_kit::block_list::{
-    BLOCK_KIND, Blocked, is_blockable_email, names_of, parse_domain, parse_network, phone_digits,
+    BLOCK_KIND, Blocked, is_blockable_email, names_of, parse_domain, parse_network,
 };
 use service_kit::endings::Ending;
 use service_kit::{
-    Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan, Transaction,
-    is_unlimited, not_allowed, principal, require,
+    Address, AddressForm, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan,
+    Transaction, is_unlimited, not_allowed, principal, require,
 };
 use ticket_records::entities::{Dimension, customer_key};
 use ticket_records::model::{is_supervisor, user_of};
@@ -186,7 +186,7 @@ fn manager(call: &ForwardCall) -> Result<&Principal, Refusal> {
 }
 
 /// Returns the ID and the normal form of what a request names.
-pub(crate) fn parse(
+pub(crate) async fn parse(
     service: &Service,
     request: &v1::AddBlockRequest,
 ) -> Result<(String, String), Refusal> {
@@ -203,7 +203,7 @@ pub(crate) fn parse(
         BlockKind::Customer => {
             service.context.channel_account(&request.account)?;
             validate::customer_id(&value)?;
-            let identity = Address { account: request.account.clone(), customer: value };
+            let identity = service.context.identity(&request.account, &value).await;
             Ok((Blocked::Customer(&identity).id(), identity.customer))
         }
         BlockKind::Network => {
@@ -221,10 +221,14 @@ pub(crate) fn parse(
             Ok((Blocked::Domain(&domain).id(), domain))
         }
         BlockKind::Phone => {
-            let is_number =
-                phone_digits(&value).is_some_and(|digits| value == format!("+{digits}"));
-            require(is_number, "value", "must be in international format, such as +49 69 1234567")?;
-            Ok((Blocked::Phone(&value).id(), value))
+            require(
+                value.starts_with('+'),
+                "value",
+                "must be in international format, such as +49 69 1234567",
+            )?;
+            let number = AddressForm::Phone.parse(&service.context.env.compute, &value).await;
+            let number = number.map_err(|problem| field_invalid("value", problem))?;
+            Ok((Blocked::Phone(&number).id(), number))
         }
         BlockKind::Unspecified => Err(field_invalid("kind", "is required")),
     }
@@ -237,7 +241,7 @@ async fn add(
 ) -> Result<v1::AddBlockResponse, Refusal> {
     let caller = manager(call)?;
     let store = &service.context.store;
-    let (id, value) = parse(service, request)?;
+    let (id, value) = parse(service, request).await?;
     let account = request.account.clone();
     let block = Block { id: id.clone(), kind: request.kind, value, account, ..Block::default() };
     let rule = || async {

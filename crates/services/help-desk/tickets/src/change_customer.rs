@@ -6,7 +6,6 @@
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::{normalize, validate};
 use service_kit::mail_fields::{is_address, is_own};
 use service_kit::{CustomerRequests as _, not_allowed, principal, require};
 
@@ -31,9 +30,11 @@ async fn successor_of(
     if old.internal || old.live || !old.is_active() {
         return Err(not_allowed("an internal, live or resolved ticket cannot change its customer"));
     }
-    let customer = normalize::customer(&request.customer);
-    validate::customer_id(&customer)?;
-    require(customer != old.customer, "customer", "is the ticket's customer already")?;
+    let context = &service.context;
+    let identity = context.parse_identity("customer", &old.account, &request.customer).await?;
+    let is_same = context.spellings(&old.identity()).contains(&identity);
+    require(!is_same, "customer", "is the ticket's customer already")?;
+    let customer = identity.customer;
     if old.channel() == TicketChannel::Email {
         let is_valid = is_address(&customer) && !is_own(&customer, &service.own_addresses()?);
         require(is_valid, "customer", "must be a mail address, and none of your mailboxes")?;

@@ -3,10 +3,10 @@
 use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
-use requests::{limits, normalize, validate};
+use requests::{limits, validate};
 use service_kit::{
-    Address, CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, not_allowed,
-    principal, require, retry_on_conflict, truncate,
+    CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, not_allowed, principal,
+    require, retry_on_conflict, truncate,
 };
 use text::is_blank;
 use ticket_records::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX};
@@ -73,12 +73,8 @@ async fn origin(
         return Ok((cell, from_conversation(policy, found)));
     }
     let cell = if has_identity {
-        let identity = Address {
-            account: request.account.clone(),
-            customer: normalize::customer(&request.customer),
-        };
-        validate::name("account", &identity.account)?;
-        validate::customer_id(&identity.customer)?;
+        let identity =
+            service.context.parse_identity("customer", &request.account, &request.customer).await?;
         if policy.routing.is_some() && policy.account(&identity.account).is_none() {
             let message = "the channel account is not in the routing configuration";
             return Err(

@@ -48,7 +48,8 @@ impl Service {
         let sender = ticket.identity();
         let is_allowed = self.context.links.channels.get()?.always_allows(&sender);
         let blocks = |blocked: &Blocked<'_>| !is_allowed && self.context.is_blocked(*blocked);
-        if let Some(blocked) = matches_of(&sender).into_iter().find(blocks) {
+        let spellings = self.context.spellings(&sender);
+        if let Some(blocked) = spellings.iter().flat_map(matches_of).find(blocks) {
             return Ok(Some(RecordedMessage { content, block_id: Some(blocked.id()) }));
         }
         let text = format!("{}\n{}", ticket.subject, content.entry().text);

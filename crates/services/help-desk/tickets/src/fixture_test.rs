@@ -105,14 +105,16 @@ impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
         let is_email = account.starts_with("mail-");
         let public_address = "help@acme.example".to_owned();
+        let is_whatsapp = account == "whatsapp";
         let info = ChannelInfo {
+            adapter: if is_whatsapp { account } else { "" }.to_owned(),
             is_email,
             sends_staff_mail: account == "mail-de",
             public_address,
             aliases: vec!["billing@acme.example".to_owned()],
             ..ChannelInfo::default()
         };
-        (is_email || account == MESSENGER).then_some(info)
+        (is_email || is_whatsapp || account == MESSENGER).then_some(info)
     }
     fn acknowledgment(&self, request: &service_kit::NewRequest<'_>) -> Option<String> {
         (request.account == "mail-de").then(|| format!("Your number is {}.", request.number))

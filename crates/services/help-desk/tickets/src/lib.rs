@@ -38,6 +38,8 @@ mod access;
 #[cfg(test)]
 mod access_test;
 #[cfg(test)]
+mod address_test;
+#[cfg(test)]
 mod backlog_test;
 mod blocks;
 mod bulk;

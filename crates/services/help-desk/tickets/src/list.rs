@@ -198,21 +198,42 @@ impl<'a> Selection<'a> {
         Ok(range)
     }
 
+    /// Returns the same selection for each spelling of its customer, or only itself if it has none.
+    async fn spellings(&self) -> Vec<Self> {
+        let TicketFilter { account, customer, .. } = &self.criteria.filter;
+        let mut selections = Vec::new();
+        for spelling in self.service.context.spellings_of(account, customer).await {
+            let criteria = self.criteria.with_customer(spelling.customer);
+            selections.push(Self { service: self.service, criteria });
+        }
+        selections
+    }
+
     /// Returns one page of all cells.
     async fn page(&self, token: &str, size: usize) -> Result<Merged<TicketRecord>, Refusal> {
         let store = &self.service.context.store;
+        let spellings = &self.spellings().await;
         if self.criteria.by_creation {
-            let read = |cell, below| self.read(cell, below, "", size);
+            let read = |cell, below: String| {
+                union(spellings.iter().map(|one| one.read(cell, below.clone(), "", size)).collect())
+            };
             return merged_page(&store.cells(), token, size, read).await;
         }
         let returned = Returned::parse(token)?;
         let answers = if self.criteria.is_search() {
-            store.ask_cells(|cell| self.search(cell, &returned, size)).await
+            let search =
+                |cell| spellings.iter().map(|one| one.search(cell, &returned, size)).collect();
+            store.ask_cells(|cell| union(search(cell))).await
         } else {
-            store.ask_cells(|cell| self.scan(cell, token, size)).await
+            let scan = |cell| spellings.iter().map(|one| one.scan(cell, token, size)).collect();
+            store.ask_cells(|cell| union(scan(cell))).await
         };
         returned.merge(answers, size, TicketRecord::id)
     }
+}
+
+async fn union(reads: Vec<impl Future<Output = Result<Range, Refusal>>>) -> Result<Range, Refusal> {
+    try_join_all(reads).await.map(Run::union)
 }
 
 /// Returns the value that a view or a request names for a field, unless they name different ones.

@@ -64,13 +64,16 @@ fn positions(request: &v1::SearchTicketsRequest, last: Option<Place>, cell: u32)
     position_at(request.from_wall_ms)..end
 }
 
-fn checked_customers(request: &v1::SearchTicketsRequest) -> Result<Vec<Address>, Refusal> {
+/// Returns each spelling of the customers that a search is limited to.
+async fn checked_customers(
+    service: &Service,
+    request: &v1::SearchTicketsRequest,
+) -> Result<Vec<Address>, Refusal> {
     let mut customers = Vec::new();
     for given in &request.customers {
-        let customer = normalize::customer(&given.customer);
         validate::name("customers.account", &given.account)?;
-        validate::customer_id(&customer)?;
-        customers.push(Address { account: given.account.clone(), customer });
+        validate::customer_id(&normalize::customer(&given.customer))?;
+        customers.extend(service.context.spellings_of(&given.account, &given.customer).await);
     }
     Ok(customers)
 }
@@ -83,7 +86,7 @@ async fn search(
     let cursors = Cursors::parse(&service.context.store.cells(), &request.page_token)?;
     let is_period = request.before_wall_ms == 0 || request.from_wall_ms < request.before_wall_ms;
     require(is_period, "before_wall_ms", "must be later than `from_wall_ms`")?;
-    let customers = checked_customers(request)?;
+    let customers = checked_customers(service, request).await?;
     let mut filter = TicketFilter {
         query: request.query.trim().to_owned(),
         conditions: request.conditions.clone(),
