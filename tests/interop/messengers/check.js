@@ -76,9 +76,10 @@ const providers = {
     },
   },
   twilio: {
+    customer: `+${CUSTOMER}`,
     options: { account_sid: "AC1", auth_token: SECRET, from: "+15550000" },
     async sign(text, secret, webhookUrl, more = {}) {
-      const form = { MessageSid: "SM1", From: CUSTOMER, To: "+15550000", Body: text, ...more };
+      const form = { MessageSid: "SM1", From: `+${CUSTOMER}`, To: "+15550000", Body: text, ...more };
       return { body: new URLSearchParams(form), headers: { "x-twilio-signature": await peer("twilio", secret, webhookUrl.split("#")[0], form) } };
     },
     serve({ url, body, headers }, sent) {

@@ -234,10 +234,12 @@ pub struct Accepted {
     pub provider_id: String,
     /// The further recipients of a mail that the provider has refused, and why.
     pub refused_copies: Option<Bounce>,
+    /// The address under which the provider will report the recipient's messages, if it says so.
+    pub recipient_alias: String,
 }
 
 impl From<String> for Accepted {
     fn from(provider_id: String) -> Self {
-        Self { provider_id, refused_copies: None }
+        Self { provider_id, ..Self::default() }
     }
 }

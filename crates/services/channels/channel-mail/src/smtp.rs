@@ -365,7 +365,7 @@ impl Connection {
         };
         self.progress = Progress::Named;
         self.expect(reply, 2, Phase::Content)?;
-        Ok(Accepted { provider_id: mail.message_id.clone(), refused_copies })
+        Ok(Accepted { provider_id: mail.message_id.clone(), refused_copies, ..Accepted::default() })
     }
 
     /// Returns the copies that are refused. That includes a temporary refusal, so that a copy never

@@ -78,12 +78,22 @@ struct WhatsApp {
 impl WhatsApp {
     /// Makes a call, and returns the value at the JSON pointer `field` of its response.
     async fn call(&self, request: RequestBuilder, field: &str) -> Result<Value, ProviderError> {
+        let response = self.response_with(request, field).await?;
+        Ok(response.pointer(field).cloned().unwrap_or_default())
+    }
+
+    /// Makes a call, and returns its response, which must have a value at the JSON pointer `field`.
+    async fn response_with(
+        &self,
+        request: RequestBuilder,
+        field: &str,
+    ) -> Result<Value, ProviderError> {
         let request = request.bearer_auth(&self.access_token);
         let reply = self.api.call(request).await?;
         let error = &reply.json["error"];
         let Some(code) = error["code"].as_i64() else {
-            let value = reply.json.pointer(field).filter(|_| reply.is_success());
-            return value.cloned().ok_or_else(|| reply.unexpected());
+            let is_complete = reply.is_success() && reply.json.pointer(field).is_some();
+            return if is_complete { Ok(reply.json) } else { Err(reply.unexpected()) };
         };
         let words = whatsapp_events::words_of(error);
         let listed = match code {
@@ -232,16 +242,29 @@ impl Adapter for WhatsApp {
         };
         // Meta accepts a user ID in `to`, but takes it for a phone number and delivers nothing.
         let is_user_id = whatsapp_events::is_user_id(&message.recipient);
-        let address_field = if is_user_id { "recipient" } else { "to" };
+        let (address_field, address) = if is_user_id {
+            ("recipient", message.recipient.clone())
+        } else {
+            // Without the plus sign, Meta can read a number as one of the business's own country.
+            ("to", format!("+{}", message.recipient.trim_start_matches('+')))
+        };
         let request = self.api.post(&format!("{}/messages", self.number_id));
         let request = request.json(&json!({
             "messaging_product": "whatsapp",
             "recipient_type": "individual",
-            address_field: message.recipient,
+            address_field: address,
             "type": kind,
             kind: content,
         }));
-        Ok(text(&self.call(request, "/messages/0/id").await?).into())
+        let response = self.response_with(request, "/messages/0/id").await?;
+
+        // The ID can differ from the number, as in Brazil, where older ones lack the ninth digit.
+        let wa_id = text(&response["contacts"][0]["wa_id"]);
+        Ok(Accepted {
+            provider_id: text(&response["messages"][0]["id"]),
+            recipient_alias: if is_user_id { String::new() } else { wa_id },
+            ..Accepted::default()
+        })
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {

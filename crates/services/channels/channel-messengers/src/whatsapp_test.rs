@@ -124,18 +124,27 @@ async fn documents_and_links_are_sent() {
 async fn user_id_and_phone_number_go_in_different_fields() {
     let (adapter, fake) = connect("whatsapp").await;
     for (address, used, unused) in [
-        ("16505551234", "to", "recipient"),
+        ("+16505551234", "to", "recipient"),
         ("US.13491208655302741918", "recipient", "to"),
         ("US.ENT.11815799212886844830", "recipient", "to"),
     ] {
         let mut reply = text_reply();
-        reply.recipient = address.to_owned();
+        reply.recipient = address.trim_start_matches('+').to_owned();
         fake.respond(200, json!({"messages": [{"id": "wamid.1"}]}));
         adapter.send(&reply).await.unwrap();
         let [seen] = fake.take();
         assert_eq!(seen.json()[used], address);
         assert_eq!(seen.json().get(unused), None);
     }
+}
+
+#[tokio::test]
+async fn response_names_the_id_under_which_the_recipient_will_answer() {
+    let (adapter, fake) = connect("whatsapp").await;
+    let contacts = json!([{"input": "+5511987654321", "wa_id": "551187654321"}]);
+    fake.respond(200, json!({"contacts": contacts, "messages": [{"id": "wamid.1"}]}));
+    let message = OutboundMessage { recipient: "5511987654321".to_owned(), ..text_reply() };
+    assert_eq!(adapter.send(&message).await.unwrap().recipient_alias, "551187654321");
 }
 
 #[tokio::test]

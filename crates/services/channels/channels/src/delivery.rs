@@ -274,12 +274,12 @@ async fn move_conversation(
     let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
-        let wanted = identity(&request.account, &request.address);
+        let spellings = service.context.spellings_of(&request.account, &request.address).await;
         let routes = service.verified_routes(&thread.customer).await?;
-        let to = routes.into_iter().find(|route| route.identity() == wanted);
+        let to = routes.into_iter().find(|route| spellings.contains(&route.identity()));
         let to = to
             .ok_or_else(|| not_allowed("the address is not a verified identity of the customer"))?;
-        if to.is_widget && wanted != thread.customer {
+        if to.is_widget && to.identity() != thread.customer {
             require_open(&thread)?;
         }
         if !to.is_widget && !service.is_usable(&to.account) {
@@ -361,7 +361,7 @@ async fn start(
 ) -> Result<v1::StartConversationResponse, Refusal> {
     let context = &service.context;
     context.channel_account(&request.account)?;
-    let to = identity(&request.account, &request.address);
+    let to = context.parse_identity("address", &request.account, &request.address).await?;
     let home = context.cluster.cell_for_customer(&to.account, &to.customer)?;
     let cell = context.cell_for_request(call, &request.request_id, &to.account, home).await?;
     let rule = || async {
@@ -407,7 +407,7 @@ async fn open_or_join(
         let message = "the channel account's residency excludes the agent's site";
         return Err(refusal(ErrorReason::AgentNotEligible, message));
     }
-    let to = identity(&request.account, &request.address);
+    let to = service.context.identity(&request.account, &request.address).await;
     if !sees_everything(caller) {
         service.context.links.customer_requests.get()?.check_contact(caller, &to).await?;
     }

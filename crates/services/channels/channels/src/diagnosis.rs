@@ -141,7 +141,7 @@ impl Service {
         let name = &request.account;
         let message = Outgoing {
             key: hash(&[name, &request.address, &request.request_id]),
-            recipient: identity(name, &request.address).customer,
+            recipient: self.context.identity(name, &request.address).await.customer,
             text: "This is a test message.".to_owned(),
             is_automatic: true,
             is_test: true,

@@ -57,6 +57,9 @@ const SPEC: AdapterSpec = AdapterSpec {
 /// The fake adapter under Twilio's name, so that its senders count as unproven.
 const SMS_SPEC: AdapterSpec = AdapterSpec { name: "twilio", ..SPEC };
 
+/// The fake adapter under the name of Meta's, so that its addresses have that form.
+const WHATSAPP_SPEC: AdapterSpec = AdapterSpec { name: "whatsapp", ..SPEC };
+
 #[derive(Default)]
 pub(crate) struct Provider {
     /// The sites that cannot reach the provider.
@@ -90,6 +93,8 @@ pub(crate) struct Provider {
     pub(crate) refused_sign_ins: usize,
     /// The recipients that the next accepted send does not reach.
     pub(crate) refused_copies: Option<Bounce>,
+    /// The address that the provider names for the recipient of every send.
+    pub(crate) recipient_alias: String,
     pub(crate) inbox: Vec<Event>,
     /// The furthest position in `inbox` at which a poll has started.
     pub(crate) cursor_max: usize,
@@ -179,6 +184,10 @@ impl service_kit::Customers for World {
 
     async fn caller_name(&self, identity: &Address) -> Result<String, Refusal> {
         Ok(if identity.customer == "ann" { "Dr. Ann Li" } else { "" }.to_owned())
+    }
+
+    async fn link(&self, identities: &[Address]) -> Result<(), Refusal> {
+        self.link_mailboxes(identities).await
     }
 
     async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
@@ -412,7 +421,8 @@ impl Adapter for Site {
             provider.errors.pop().or(refusal).map_or(Ok(()), Err)?;
             provider.sent.push((SITES[self.index], message.clone()));
             let refused_copies = provider.refused_copies.take();
-            Ok(Accepted { provider_id: message.text.clone(), refused_copies })
+            let recipient_alias = provider.recipient_alias.clone();
+            Ok(Accepted { provider_id: message.text.clone(), refused_copies, recipient_alias })
         })
     }
 
@@ -726,6 +736,7 @@ impl Fixture {
             provide!(node, world, [files, tickets, customers, visitor_tokens]);
             let mut factories = channel_mail::factories();
             factories.push(Arc::new(Site { spec: &SMS_SPEC, ..Site::clone(&site) }));
+            factories.push(Arc::new(Site { spec: &WHATSAPP_SPEC, ..Site::clone(&site) }));
             factories.push(site);
             crate::register(&node.context, &mut node.registry, factories);
             node

@@ -33,6 +33,8 @@
 //! their own transactions, and the outbox sends them afterward.
 
 mod acknowledgment;
+#[cfg(test)]
+mod address_test;
 mod breaker;
 mod budget;
 mod compose;

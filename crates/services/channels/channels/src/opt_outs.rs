@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use service_kit::{Address, CONTROL_GROUP};
 
@@ -56,15 +57,19 @@ impl Service {
         Ok(names)
     }
 
-    /// Returns the opt-outs that apply to an identity, each with its cell.
+    /// Returns the opt-outs that apply to any spelling of an identity, each with its cell.
     pub(crate) async fn opt_outs(&self, to: &Address) -> Result<Vec<(u32, OptOut)>, Refusal> {
         let mut accounts = self.former_names(&to.account)?;
         accounts.push(to.account.clone());
+        let spellings = self.context.spellings(to);
         let mut found = Vec::new();
         for account in accounts {
             let cells = self.context.cluster.account_cells(&account)?;
-            let id = identity_id(&identity(&account, &to.customer));
-            found.extend(self.get_in::<OptOut>(cells, &id).await?);
+            let ids = spellings.iter().map(|one| identity_id(&identity(&account, &one.customer)));
+            let ids = Vec::from_iter(ids);
+            let reads =
+                Vec::from_iter(ids.iter().map(|id| self.get_in::<OptOut>(cells.clone(), id)));
+            found.extend(try_join_all(reads).await?.into_iter().flatten());
         }
         Ok(found)
     }

@@ -126,7 +126,7 @@ impl From<Acceptance> for Accepted {
         let recipients = acceptance.refused_copies;
         let bounce = |failure: Failure| Bounce { recipients, error: failure.into() };
         let refused_copies = acceptance.copies_failure.map(bounce);
-        Self { provider_id: acceptance.provider_id, refused_copies }
+        Self { provider_id: acceptance.provider_id, refused_copies, ..Self::default() }
     }
 }
 

@@ -78,7 +78,16 @@ impl Service {
         outgoing: Outgoing,
     ) -> Result<Accepted, ProviderError> {
         let result = self.local(account).recent_sends.result_of(&outgoing.key);
-        result.get_or_try_init(|| self.send_in_turn(account, connection, outgoing)).await.cloned()
+        let customer = (!outgoing.is_test).then(|| outgoing.recipient.clone());
+        let send = || self.send_in_turn(account, connection, outgoing);
+        let accepted = result.get_or_try_init(send).await?.clone();
+
+        if let Some(customer) = customer.filter(|_| !accepted.recipient_alias.is_empty()) {
+            let recipient = self.context.respelled(account, &customer);
+            let alias = self.context.respelled(account, &accepted.recipient_alias);
+            Box::pin(self.note_recipient_alias(recipient, alias)).await;
+        }
+        Ok(accepted)
     }
 
     /// Sends a message when its turn has come, unless the node begins to shut down before that.
@@ -251,7 +260,7 @@ impl Service {
         }
         Ok(OutboundMessage {
             idempotency_key: outgoing.key,
-            recipient: outgoing.recipient,
+            recipient: self.context.respelled(account, &outgoing.recipient).customer,
             author_name: outgoing.author_name,
             text: outgoing.text,
             mail: self.load_mail(&owner, outgoing.mail.unwrap_or_default()).await?,

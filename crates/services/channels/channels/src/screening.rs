@@ -88,7 +88,9 @@ impl Service {
             addresses.push(identity(account, &message.sender));
             addresses.push(identity(account, &message.sender_alias));
         }
-        let mut matches = addresses.iter().flat_map(matches_of);
+        let spellings = addresses.iter().flat_map(|address| self.context.spellings(address));
+        let spellings = Vec::from_iter(spellings);
+        let mut matches = spellings.iter().flat_map(matches_of);
         let reason = match matches.find(|blocked| self.context.is_blocked(*blocked))? {
             Blocked::Domain(_) => "the sender's domain is on the block list",
             _ => "the sender is on the block list",

@@ -14,7 +14,7 @@ use crate::v1::*;
 const EVE: &str = "eve@spam.example";
 const FORM: &str = "form@example.com";
 
-fn block(node: &Fixture, blocked: Blocked<'_>) {
+pub(crate) fn block(node: &Fixture, blocked: Blocked<'_>) {
     let entry = Record::new(Key::new(BLOCK_KIND, &blocked.id()), Vec::new());
     node.world.group(0).apply(&Txn { puts: vec![entry], quota_bytes: u64::MAX, ..Txn::default() });
 }

@@ -6,8 +6,10 @@
 //! Invariant: a mail whose sender is not proven links no identities.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use channel_adapter::{Consent, InboundMessage, Mailbox};
+use futures::future::join_all;
 use proto_api::v1::Refusal;
 use requests::errors::is_transient;
 use requests::validate;
@@ -21,6 +23,9 @@ use crate::rules;
 use crate::service::{LEADER_WAIT, Service};
 use crate::settings::is_listed;
 use crate::stored::{Contact, Incoming, OptOut, Synonym};
+
+/// How long the result of a send waits for the record of its recipient's alias.
+const ALIAS_WAIT: Duration = Duration::from_secs(3);
 
 /// Returns the user of a contact form, if a mail comes from one of the listed senders.
 pub(crate) fn form_user<'a>(
@@ -44,10 +49,12 @@ impl Service {
     ) -> Result<Incoming, Refusal> {
         let form_senders = self.settings(account).form_senders;
         let user = form_user(message, &form_senders);
-        let mut sender = identity(account, user.map_or(&message.sender, |user| &user.address));
+        let address = user.map_or(&message.sender, |user| &user.address);
+        let mut sender = self.context.respelled(account, address);
         validate::customer_id(&sender.customer)?;
         if message.mail.is_none() {
-            sender = self.customer_of(sender, &message.sender_alias).await?;
+            let customer = self.customer_of(sender.clone(), &message.sender_alias).await?;
+            sender = Box::pin(self.with_active_ticket(customer, &sender)).await;
         }
         let mut incoming = Incoming::new(message, sender);
         incoming.set_proof(self.proof_on_arrival(account, message));
@@ -91,7 +98,7 @@ impl Service {
     /// Returns the address under which a messenger's sender first became a customer, and remembers
     /// that their other addresses stand for it.
     async fn customer_of(&self, sender: Address, alias: &str) -> Result<Address, Refusal> {
-        let other = identity(&sender.account, alias);
+        let other = self.context.respelled(&sender.account, alias);
         if other == sender || validate::customer_id(&other.customer).is_err() {
             let Some(known) = self.synonym(&sender).await? else {
                 return Ok(sender);
@@ -112,6 +119,53 @@ impl Service {
         self.note_synonym(&sender, of_sender.as_ref(), &customer).await;
         self.note_synonym(&other, of_other.as_ref(), &customer).await;
         Ok(customer)
+    }
+
+    /// Returns `customer`, unless only another of the sender's addresses has an active ticket. That is
+    /// one from before the address got its form or its synonym, and its identity cannot change.
+    async fn with_active_ticket(&self, customer: Address, sender: &Address) -> Address {
+        let mut others = self.context.spellings(sender);
+        others.retain(|other| *other != customer);
+        let lookups = Vec::from_iter(others.iter().map(|other| self.has_active_ticket(other)));
+        match join_all(lookups).await.into_iter().position(|is_active| is_active) {
+            Some(found) if !self.has_active_ticket(&customer).await => others.swap_remove(found),
+            _ => customer,
+        }
+    }
+
+    /// Returns false after a failure, because a second ticket is better than a delayed message.
+    async fn has_active_ticket(&self, address: &Address) -> bool {
+        let latest = async { self.context.links.tickets.get()?.latest_thread(address).await };
+        matches!(timeout(LEADER_WAIT, latest).await, Ok(Ok(Some(thread))) if thread.is_active)
+    }
+
+    /// Remembers the address under which a provider will report the answer of a message's recipient.
+    /// The message has been sent, so this never fails. The next one repeats it.
+    pub(crate) async fn note_recipient_alias(&self, recipient: Address, alias: Address) {
+        if alias == recipient || validate::customer_id(&alias.customer).is_err() {
+            return;
+        }
+        let note = async {
+            let (of_recipient, of_alias) =
+                futures::try_join!(self.synonym(&recipient), self.synonym(&alias))?;
+            let customer =
+                of_recipient.map_or(recipient, |known| identity(&known.account, &known.customer));
+            let known = of_alias.filter(|known| known.customer == customer.customer);
+            self.note_synonym(&alias, known.as_ref(), &customer).await;
+
+            // A customer who has written before keeps their history and their level.
+            if known.is_none()
+                && alias != customer
+                && self.authenticates_senders(&alias.account)
+                && self.is_known(&alias).await
+            {
+                self.context.links.customers.get()?.link(&[alias, customer]).await?;
+            }
+            Ok(())
+        };
+        if let Ok(noted) = timeout(ALIAS_WAIT, note).await {
+            self.context.tolerate("note a recipient's alias", noted);
+        }
     }
 
     /// Stores or renews a synonym. If that fails, the next message with both addresses repeats it.

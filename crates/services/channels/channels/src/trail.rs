@@ -166,10 +166,10 @@ impl OutboundLine<'_> {
     /// Logs what a provider has answered.
     pub(crate) fn log_answer(&self, answer: &Result<Accepted, ProviderError>) {
         match answer {
-            Ok(Accepted { provider_id, refused_copies: None }) => {
+            Ok(Accepted { provider_id, refused_copies: None, .. }) => {
                 self.write("sent", provider_id, "")
             }
-            Ok(Accepted { provider_id, refused_copies: Some(bounce) }) => {
+            Ok(Accepted { provider_id, refused_copies: Some(bounce), .. }) => {
                 self.write("copies_refused", provider_id, bounce.error.code());
             }
             Err(error) => self.write(failure_name(error), "", error.code()),
