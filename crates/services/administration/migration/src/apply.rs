@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use crate::Service;
 use crate::job::Tally;
+use crate::messengers::identities;
 use crate::prepare::{Target, describe, join_parts, listed_id, settle_doubts};
 use crate::source::Batch;
 use crate::v1::{Import, ItemKind, SkipReason, SourceKind};
@@ -202,6 +203,21 @@ impl Service {
         Ok(joined)
     }
 
+    /// Gives the identities of prepared items the form of their accounts. A text that is no address
+    /// stays, because a ticket's history is worth keeping even if no reply can reach its customer.
+    async fn convert_addresses(&self, items: &mut [Item]) {
+        for item in items {
+            for identity in identities(item) {
+                let converted = self.context.identity(&identity.account, &identity.address).await;
+                identity.address = converted.customer;
+            }
+            if let Item::Customer(customer) = item {
+                let mut seen = BTreeSet::new();
+                customer.identities.retain(|identity| seen.insert(identity.to_address()));
+            }
+        }
+    }
+
     /// Adds the staff that the cluster lacks, without a sign-in, and returns all users.
     async fn import_staff(
         &self,
@@ -252,6 +268,7 @@ impl Service {
         let mut pass = Pass { run, counted, tally: Tally::default() };
         pass.tally.skipped = batch.skipped;
         let mut items = self.prepare_all(import, batch.items, &mut pass.tally)?;
+        self.convert_addresses(&mut items).await;
         self.screen(&mut items, &mut pass.tally).await?;
         self.restore_names(import, &mut items)?;
         self.place_departments(&mut items, run.is_dry()).await?;

@@ -6,16 +6,13 @@
 use std::collections::BTreeMap;
 
 use proto_api::v1::Refusal;
-use requests::normalize;
+use service_kit::address_form::TWILIO_WHATSAPP;
 use service_kit::portable::{Identity, Item};
-use service_kit::{ChannelInfo, not_allowed};
+use service_kit::{AddressForm, ChannelInfo, not_allowed};
 
 use crate::Service;
 use crate::source::Batch;
 use crate::v1::{Import, ImportState, ItemKind, SkipReason};
-
-/// What Twilio puts before a number on WhatsApp.
-const TWILIO_WHATSAPP: &str = "whatsapp:";
 
 /// A messenger that has an adapter here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,19 +37,6 @@ impl Messenger {
             self == Self::WhatsApp
         } else {
             account.adapter == self.adapter()
-        }
-    }
-
-    /// Returns a customer's address in the form that an adapter has for it.
-    fn address(self, given: &str, adapter: &str) -> String {
-        let id = normalize::customer(given.trim_start_matches(TWILIO_WHATSAPP));
-        match self {
-            Self::WhatsApp if adapter == "whatsapp" => id.trim_start_matches('+').to_owned(),
-            Self::WhatsApp if id.bytes().all(|byte| byte.is_ascii_digit()) => {
-                format!("{TWILIO_WHATSAPP}+{id}")
-            }
-            Self::WhatsApp => format!("{TWILIO_WHATSAPP}{id}"),
-            Self::Sms | Self::Telegram => id,
         }
     }
 }
@@ -96,12 +80,11 @@ impl Inbox {
 
 /// The channel account that receives an inbox's customers.
 struct Destination {
-    messenger: Messenger,
     account: String,
-    adapter: String,
+    form: AddressForm,
 }
 
-fn identities(item: &mut Item) -> &mut [Identity] {
+pub(crate) fn identities(item: &mut Item) -> &mut [Identity] {
     match item {
         Item::Customer(customer) => &mut customer.identities,
         Item::Thread(thread) => std::slice::from_mut(&mut thread.customer),
@@ -130,7 +113,7 @@ impl Service {
             let detail = format!("no channel has its number or name, so {account} receives it");
             batch.skip(ItemKind::Unspecified, &inbox.key(), SkipReason::Incomplete, &detail);
         }
-        Ok(Some(Destination { messenger: inbox.messenger, account, adapter: info.adapter }))
+        Ok(Some(Destination { account, form: AddressForm::of(&info) }))
     }
 
     /// Returns an account that the admin connects later, because connecting a messenger takes its
@@ -159,7 +142,8 @@ impl Service {
             None if import.state() == ImportState::Counting => import.account.clone(),
             None => self.add_account(adapter, false).await?,
         };
-        Ok(Destination { messenger, account, adapter: adapter.to_owned() })
+        let awaited = ChannelInfo { adapter: adapter.to_owned(), ..ChannelInfo::default() };
+        Ok(Destination { account, form: AddressForm::of(&awaited) })
     }
 
     /// Replaces the inboxes in a batch's identities by channel accounts.
@@ -181,7 +165,8 @@ impl Service {
         }
         for identity in batch.items.iter_mut().flat_map(identities) {
             if let Some(to) = destinations.get(&identity.account) {
-                identity.address = to.messenger.address(&identity.address, &to.adapter);
+                identity.address =
+                    to.form.convert(&self.context.env.compute, &identity.address).await;
                 identity.account.clone_from(&to.account);
             }
         }
@@ -194,12 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_has_the_form_of_the_adapter() {
-        for given in ["4915112345678", "+49 151 12345678", "whatsapp:+4915112345678"] {
-            assert_eq!(Messenger::WhatsApp.address(given, "whatsapp"), "4915112345678");
-            assert_eq!(Messenger::WhatsApp.address(given, "twilio"), "whatsapp:+4915112345678");
-        }
-        assert_eq!(Messenger::Sms.address("+1 555 010 0199", "twilio"), "+15550100199");
+    fn tickets_expect_the_adapter_of_every_messenger() {
         for messenger in [Messenger::WhatsApp, Messenger::Sms, Messenger::Telegram] {
             assert!(service_kit::portable::MESSENGERS.contains(&messenger.adapter()));
         }

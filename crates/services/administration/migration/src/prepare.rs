@@ -6,6 +6,7 @@ use bytes::Bytes;
 use proto_api::v1::Refusal;
 use requests::limits::TEXT_BYTES_MAX;
 use requests::{normalize, validate};
+use service_kit::address_form::is_rounded_number;
 use service_kit::portable::{Author, File, Identity, Item, MBOX_ID_PREFIX, Status, Thread};
 use service_kit::{Address, not_allowed, require, truncate};
 
@@ -61,14 +62,7 @@ impl Target<'_> {
     pub(crate) fn prepare(&self, item: &mut Item) -> Result<(), Refusal> {
         match item {
             Item::Customer(customer) => {
-                let mut distinct = Vec::new();
-                for mut identity in std::mem::take(&mut customer.identities) {
-                    self.place(&mut identity)?;
-                    if !distinct.contains(&identity) {
-                        distinct.push(identity);
-                    }
-                }
-                customer.identities = distinct;
+                customer.identities.iter_mut().try_for_each(|identity| self.place(identity))?;
                 require(!customer.identities.is_empty(), "identities", "must not be empty")
             }
             Item::Thread(thread) => self.prepare_thread(thread),
@@ -100,6 +94,8 @@ impl Target<'_> {
             }
             self.account.clone_into(&mut identity.account);
         }
+        let problem = "is a number that a spreadsheet has rounded";
+        require(!is_rounded_number(&identity.address), "address", problem)?;
         identity.address = normalize::customer(&identity.address);
         validate::customer_id(&identity.address)
     }
@@ -281,6 +277,14 @@ mod tests {
             let [Item::Thread(thread)] = joined.as_slice() else { panic!("{joined:?}") };
             assert_eq!((thread.id.as_str(), thread.messages.len()), ("mbox/1", 4));
         }
+    }
+
+    #[test]
+    fn number_that_a_spreadsheet_has_rounded_is_refused() {
+        let target = Target { account: "sms", has_account: &|_| true, is_export: true, now_ms: 1 };
+        let mut identity =
+            Identity { account: "sms".to_owned(), address: "4.47701E+11".to_owned() };
+        assert!(target.place(&mut identity).unwrap_err().message.contains("spreadsheet"));
     }
 
     #[test]

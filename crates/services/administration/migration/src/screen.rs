@@ -1,7 +1,7 @@
 //! Keeps erased customers out of an import.
 //!
-//! An address counts as erased if it has a tombstone on its own account or on any mailbox. Its
-//! profile and threads are skipped, and so are its mails and its name in other customers' threads.
+//! An address counts as erased if it has a tombstone on its own account, in any spelling, or on any
+//! mailbox. Its profile and threads are skipped, and so are its mails and its name in other customers' threads.
 //! A customer of an API also counts as erased if their ID there has a tombstone.
 
 use std::collections::BTreeSet;
@@ -97,10 +97,12 @@ impl Service {
         cells: &[u32],
     ) -> Result<Option<Address>, Refusal> {
         let cluster = &self.context.cluster;
-        let mut accounts = BTreeSet::from_iter(mailboxes.iter().cloned());
-        accounts.insert(identity.account.clone());
-        for account in accounts {
-            let id = identity_id(&account, &identity.customer);
+        let on_mailbox =
+            |account: &String| Address { account: account.clone(), ..identity.clone() };
+        let mut names = BTreeSet::from_iter(mailboxes.iter().map(on_mailbox));
+        names.extend(self.context.spellings(&identity));
+        for Address { account, customer } in names {
+            let id = identity_id(&account, &customer);
             let mut own = cluster.account_cells(&account)?;
             own.retain(|cell| cells.contains(cell));
             for cell in own {

@@ -239,6 +239,33 @@ async fn export_names_the_private_queues() {
 }
 
 #[tokio::test]
+async fn number_that_was_erased_in_another_spelling_is_not_imported() {
+    let conversation = |id: u64, number: &str| {
+        let latest = json!({"conversation": {"contact_inbox": {"source_id": number}}});
+        let meta = json!({"channel": "Channel::Whatsapp", "sender": {"id": id}});
+        json!({"id": id, "status": "open", "inbox_id": 3, "meta": meta, "messages": [latest]})
+    };
+    let conversations = json!([conversation(1, "15550100001"), conversation(2, "15550100002")]);
+    let fake = Fake::start(move |call| with_conversations(call, &conversations, &json!([]))).await;
+    let owners = Arc::new(Owners::default());
+    let info = ChannelInfo { adapter: "whatsapp".to_owned(), ..ChannelInfo::default() };
+    owners.channels.accounts.lock().insert("mail-de".to_owned(), info);
+    let context = node(&owners);
+    let mut writes = service_kit::Transaction::default();
+    let id = requests::customer_records::identity_id("mail-de", "+15550100001");
+    writes.put(&service_kit::erasures::Tombstone { erased_wall_ms: 1, id });
+    let cell = context.cluster.account_cells("mail-de").unwrap()[0];
+    context.store.commit(cell, writes).await.unwrap().unwrap();
+
+    let id = call(&context, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
+    let service = restarted(&context);
+    while fire(&service, &id).await.is_some() {}
+    let threads = owners.threads.lock();
+    let imported = Vec::from_iter(threads.iter().map(|thread| &thread.customer.address));
+    assert_eq!(imported, ["15550100002"]);
+}
+
+#[tokio::test]
 async fn customers_of_messengers_get_the_addresses_that_the_adapters_report() {
     let conversation = |id: u64, channel: &str, source_id: &str| {
         let sender = json!({"id": 1, "email": "ann@example.com", "phone_number": "+4915112345678"});
