@@ -27,13 +27,9 @@ impl Service {
     /// Returns true if one of a profile's identities or fields is the number with these digits.
     fn has_number(&self, profile: &Profile, digits: &str) -> bool {
         let is_number = |text: &String| number_digits(text).as_deref() == Some(digits);
-        // WhatsApp leaves the plus sign out. Other channels' IDs only look like numbers.
-        let is_whatsapp = |account: &str| {
-            let config = self.context.channel_account(account);
-            config.is_ok_and(|config| config.channel.as_str().starts_with("whatsapp"))
-        };
         let has_identity = profile.members.iter().any(|member| {
-            is_number(&member.address) || (member.address == digits && is_whatsapp(&member.account))
+            let form = self.context.address_form(&member.account);
+            is_number(&member.address) || form.digits(&member.address) == Some(digits)
         });
         has_identity || profile.details().fields.values().any(is_number)
     }

@@ -10,12 +10,13 @@ use proto_api::v1::{ConversationSummary, Refusal, SupervisorServiceGetTranscript
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
+use service_kit::address_form::TWILIO_WHATSAPP;
 use service_kit::{
     Address, CodeMessage, Credential, Stored, Transaction, VERIFICATION_CODE_PREFIX, locales,
     not_allowed,
 };
 
-use crate::model::{address_of, cell_of, hash_of};
+use crate::model::{cell_of, hash_of};
 use crate::profiles::require_member;
 use crate::stored::{Code, Profile};
 use crate::{Service, v1};
@@ -87,7 +88,7 @@ async fn send(
     call: &ForwardCall,
 ) -> Result<v1::SendVerificationCodeResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    let identity = address_of(request.identity.as_ref())?;
+    let identity = service.identity_of(request.identity.as_ref()).await?;
     let profile = service.visible(&request.customer_id, call).await?.value;
     require_member(&profile, &identity)?;
     let channels = service.context.links.channels.get()?;
@@ -124,7 +125,7 @@ fn digits_of(text: &str) -> String {
 
 /// Returns true if a text names an address: a number with any separators, or else the whole address.
 fn names_address(text: &str, address: &str) -> bool {
-    let number = address.trim_start_matches('+');
+    let number = address.trim_start_matches(TWILIO_WHATSAPP).trim_start_matches('+');
     if number.bytes().all(|byte| byte.is_ascii_digit()) {
         return digits_of(text).contains(&number[number.len().saturating_sub(NUMBER_DIGITS)..]);
     }
@@ -212,7 +213,7 @@ async fn confirm(
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<v1::ConfirmVerificationCodeResponse, Refusal> {
-    let identity = &address_of(request.identity.as_ref())?;
+    let identity = &service.identity_of(request.identity.as_ref()).await?;
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         require_member(&profile, identity)?;

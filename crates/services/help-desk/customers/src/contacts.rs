@@ -102,15 +102,22 @@ impl Service {
             }
             if self.context.store.commit(cell, writes).await?.is_some() {
                 job.take_if(|job| job.cell == cell);
-                return Ok(profile);
+                // The conversation's ticket can be older than the form of its address.
+                if !Box::pin(self.respell(&profile)).await? {
+                    return Ok(profile);
+                }
             }
         })
     }
 
     /// Removes an identity from a profile, unless the profile has changed since it was read.
-    async fn drop_claim(&self, found: &Stored<Profile>, identity: &Address) -> Result<(), Refusal> {
+    pub(crate) async fn drop_claim(
+        &self,
+        found: &Stored<Profile>,
+        identity: &Address,
+    ) -> Result<(), Refusal> {
         let mut profile = found.value.clone();
-        profile.members.retain(|member| !member.is(identity));
+        profile.remove(identity);
         let writes = self.save(Some(found), profile)?;
         if self.context.store.commit(cell_of(&found.value.id)?, writes).await?.is_some() {
             self.settle(&found.value.id).await;

@@ -87,27 +87,50 @@ fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
     check_header(&header).map_err(|message| vec![error(1, message)])?;
     let mut rows = Vec::new();
     let mut errors = Vec::new();
-    let mut seen = BTreeMap::new();
     for record in reader.into_records() {
         let record = record.map_err(|cause| vec![error(1, cause.to_string())])?;
         let line = record.position().map_or(0, csv::Position::line);
         let line = u32::try_from(line).unwrap_or(u32::MAX);
         match parse_row(&header, record, line) {
-            Ok(row) => {
-                let identities = row.identities.iter();
-                let earlier = identities.filter_map(|identity| seen.insert(identity.clone(), line));
-                let repeats =
-                    |earlier| error(line, format!("repeats an identity of line {earlier}"));
-                errors.extend(earlier.max().map(repeats));
-                rows.push(row);
-            }
+            Ok(row) => rows.push(row),
             Err(refused) => errors.push(error(line, refused.message)),
         }
         if errors.len() >= ERRORS_MAX {
             break;
         }
     }
-    if errors.is_empty() { Ok((header, rows)) } else { Err(errors) }
+    Ok((header, distinct(rows, errors)?))
+}
+
+/// Returns the rows, unless there are `errors` or a row repeats an identity of an earlier one.
+fn distinct(
+    rows: Vec<Row>,
+    mut errors: Vec<v1::ImportError>,
+) -> Result<Vec<Row>, Vec<v1::ImportError>> {
+    let mut seen = BTreeMap::new();
+    for row in &rows {
+        let earlier = row.identities.iter().filter_map(|identity| seen.insert(identity, row.line));
+        let repeats = |earlier| error(row.line, format!("repeats an identity of line {earlier}"));
+        errors.extend(earlier.max().map(repeats));
+    }
+    errors.sort_by_key(|error| error.line);
+    errors.truncate(ERRORS_MAX);
+    if errors.is_empty() { Ok(rows) } else { Err(errors) }
+}
+
+/// Gives the identities of the rows the form of their accounts.
+async fn convert(service: &Service, mut rows: Vec<Row>) -> Result<Vec<Row>, Vec<v1::ImportError>> {
+    let mut errors = Vec::new();
+    for row in &mut rows {
+        for Address { account, customer } in std::mem::take(&mut row.identities) {
+            let column = format!("identity.{account}");
+            match service.context.parse_identity(&column, &account, &customer).await {
+                Ok(identity) => row.identities.push(identity),
+                Err(refused) => errors.push(error(row.line, refused.message)),
+            }
+        }
+    }
+    distinct(rows, errors)
 }
 
 fn check_header(header: &StringRecord) -> Result<(), String> {
@@ -195,8 +218,12 @@ async fn import_rows(
 ) -> Result<v1::ImportCustomersResponse, Refusal> {
     let failed = |errors| v1::ImportCustomersResponse { errors, ..Default::default() };
     let rows = match parse(&request.csv) {
-        Ok((_, rows)) if rows.len() <= ROWS_MAX => rows,
+        Ok((_, rows)) if rows.len() <= ROWS_MAX => convert(service, rows).await,
         Ok(_) => return Err(field_invalid("csv", format!("has over {ROWS_MAX} rows"))),
+        Err(errors) => Err(errors),
+    };
+    let rows = match rows {
+        Ok(rows) => rows,
         Err(errors) => return Ok(failed(errors)),
     };
     let mut plans = Vec::new();

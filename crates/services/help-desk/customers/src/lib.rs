@@ -14,6 +14,7 @@
 //! | `history`, `privacy` | Conversations, export and the request to erase. |
 //! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
 //! | `repair` | Changes that a restore has kept only in one cell. |
+//! | `respell` | Stored identities that lack the form of their account. |
 //! | `portable` | Profiles in the imports and exports of a whole help desk. |
 //! | `crm` | The call to the company's CRM. |
 //!
@@ -37,6 +38,7 @@ mod privacy;
 mod profiles;
 mod proof;
 mod repair;
+mod respell;
 mod restored;
 mod search;
 #[cfg(test)]
@@ -68,6 +70,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     context.links.portable_customers.set(&(service.clone() as _));
     let erasures = Arc::new(portable_erasures::Erasures(context.clone()));
     context.links.portable_erasures.set_owned(context, erasures);
+    respell::start(&service);
     registry.workers.push(Arc::new(contacts::ContactWorker));
     let timers = &mut registry.timers;
     timers.push(Arc::new(contacts::ContactTimer(service.clone())));

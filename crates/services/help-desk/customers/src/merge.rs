@@ -98,6 +98,11 @@ async fn unmerge(
     if service.context.store.remembered::<()>(call, &request.request_id).await?.is_none() {
         separate(service, request, call).await?;
     }
+    // Its own record has missed what was converted while it was merged.
+    if let Ok(Some(separated)) = service.read(&request.merged_customer_id).await {
+        let respelled = Box::pin(service.respell(&separated.value)).await;
+        service.context.tolerate("convert the addresses of a profile", respelled);
+    }
     let customer = service.written(&request.merged_customer_id, call).await?;
     Ok(v1::UnmergeCustomerResponse { customer })
 }

@@ -11,7 +11,7 @@ use service_kit::{Address, Entity as _, not_allowed, require};
 use types::ids::LanguageId;
 
 use crate::stored::{Details, Member, Profile};
-use crate::{search, v1};
+use crate::{Service, search, v1};
 
 pub(crate) const IDENTITIES_MAX: usize = 16;
 pub(crate) const TAGS_MAX: usize = 12;
@@ -61,7 +61,7 @@ pub(crate) fn hash_of(identity: &Address) -> String {
     identity_id(&identity.account, &identity.customer)
 }
 
-/// Normalizes and validates an identity.
+/// Validates an identity without the cluster, which alone knows the form of its account.
 pub(crate) fn address(account: &str, customer: &str) -> Result<Address, Refusal> {
     validate::name("account", account)?;
     let customer = normalize::customer(customer);
@@ -76,6 +76,26 @@ pub(crate) fn address_of(key: Option<&v1::IdentityKey>) -> Result<Address, Refus
     address(&key.account, &key.address)
 }
 
+impl Service {
+    /// Returns each spelling of a request's `identity` field, starting with its account's form.
+    pub(crate) async fn spellings_of(
+        &self,
+        key: Option<&v1::IdentityKey>,
+    ) -> Result<Vec<Address>, Refusal> {
+        let given = address_of(key)?;
+        Ok(self.context.spellings_of(&given.account, &given.customer).await)
+    }
+
+    /// Returns a request's `identity` field in its account's form.
+    pub(crate) async fn identity_of(
+        &self,
+        key: Option<&v1::IdentityKey>,
+    ) -> Result<Address, Refusal> {
+        let given = address_of(key)?;
+        Ok(self.context.identity(&given.account, &given.customer).await)
+    }
+}
+
 impl Member {
     pub(crate) fn identity(&self) -> Address {
         Address { account: self.account.clone(), customer: self.address.clone() }
@@ -83,6 +103,10 @@ impl Member {
 
     pub(crate) fn is(&self, identity: &Address) -> bool {
         self.account == identity.account && self.address == identity.customer
+    }
+
+    fn is_former_spelling_of(&self, identity: &Address) -> bool {
+        self.account == identity.account && self.respelled_as == identity.customer
     }
 
     pub(crate) fn is_proven_same(&self, other: &Self) -> bool {
@@ -113,6 +137,19 @@ impl Profile {
         self.members.iter().find(|member| member.is(identity))
     }
 
+    /// Returns the members without the former spellings of other members.
+    pub(crate) fn current_members(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| {
+            !self.members.iter().any(|other| member.is_former_spelling_of(&other.identity()))
+        })
+    }
+
+    /// Removes an identity with its former spellings.
+    pub(crate) fn remove(&mut self, identity: &Address) {
+        self.members
+            .retain(|member| !member.is(identity) && !member.is_former_spelling_of(identity));
+    }
+
     pub(crate) fn identities(&self) -> Vec<Address> {
         self.members.iter().map(Member::identity).collect()
     }
@@ -130,7 +167,10 @@ impl Profile {
     /// does not change that.
     pub(crate) fn is_established(&self, member: &Member) -> bool {
         let first = self.members.iter().find(|other| other.origin == member.origin);
-        first == Some(member) || self.is_owner(member)
+        let is_first = first.is_some_and(|first| {
+            first == member || first.is_former_spelling_of(&member.identity())
+        });
+        is_first || self.is_owner(member)
     }
 
     /// Returns true if the profile has an identity only because it was added without proof.
@@ -185,7 +225,7 @@ impl Profile {
     }
 
     /// Verifies these members, and moves them to `group` with the rest of their own groups.
-    fn join(&mut self, identities: &[Address], group: &str) {
+    pub(crate) fn join(&mut self, identities: &[Address], group: &str) {
         let proven = identities.iter().filter_map(|identity| self.member(identity));
         let proven: Vec<Member> = proven.cloned().collect();
         for member in &mut self.members {
@@ -199,7 +239,7 @@ impl Profile {
 
     pub(crate) fn to_api(&self) -> v1::Customer {
         let details = self.details();
-        let identities = self.members.iter().map(|member| v1::Identity {
+        let identities = self.current_members().map(|member| v1::Identity {
             account: member.account.clone(),
             address: member.address.clone(),
             verified: member.verified,

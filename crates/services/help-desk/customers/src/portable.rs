@@ -68,13 +68,14 @@ fn key_of(customer: &Customer) -> Option<String> {
 
 fn customer_of(profile: Profile) -> Customer {
     let details = profile.details();
-    let identities = profile.members.into_iter();
+    let identities = profile.current_members().cloned();
     let identities =
         identities.map(|member| Identity { account: member.account, address: member.address });
+    let identities = identities.collect();
     Customer {
         id: profile.id,
         source_id: String::new(),
-        identities: identities.collect(),
+        identities,
         name: details.name,
         language: details.language,
         region: details.region,

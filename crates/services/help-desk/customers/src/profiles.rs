@@ -11,7 +11,7 @@ use service_kit::{
 
 use crate::access::{outside_scope, require_may_verify, require_supervisor};
 use crate::directory::within_lease;
-use crate::model::{address, address_of, profile_id};
+use crate::model::profile_id;
 use crate::stored::{Details, Profile};
 use crate::{Service, crm, v1};
 
@@ -35,7 +35,12 @@ async fn get(
     let profile = match (id.is_empty(), &request.identity, conversation_id.is_empty()) {
         (false, None, true) => service.visible(id, call).await?.value,
         (true, Some(key), true) => {
-            let found = service.lookup(&address_of(Some(key))?).await?.profile;
+            let mut found = None;
+            for spelling in service.spellings_of(Some(key)).await? {
+                if found.is_none() {
+                    found = service.lookup(&spelling).await?.profile;
+                }
+            }
             let found = service.if_visible(caller, found).await?;
             found.ok_or_else(|| not_found(Profile::KIND, "with this identity"))?.value
         }
@@ -79,11 +84,15 @@ impl Service {
 }
 
 /// Validates an identity and the caller's right to mark it as verified.
-fn parse_identity(given: &v1::Identity, call: &ForwardCall) -> Result<Address, Refusal> {
+async fn parse_identity(
+    service: &Service,
+    given: &v1::Identity,
+    call: &ForwardCall,
+) -> Result<Address, Refusal> {
     if given.verified {
         require_may_verify(principal(call)?)?;
     }
-    address(&given.account, &given.address)
+    service.context.parse_identity("address", &given.account, &given.address).await
 }
 
 /// Sets a profile's details. The level and the external ID need a supervisor.
@@ -122,7 +131,7 @@ async fn insert(
     let caller = principal(call)?;
     let details = Details::parse(request.details.as_ref())?;
     let first = request.identities.first().cloned().unwrap_or_default();
-    let first = parse_identity(&first, call)?;
+    let first = parse_identity(service, &first, call).await?;
     let home = service.home_cell(&first)?;
     let cell =
         service.context.cell_for_request(call, &request.request_id, &first.account, home).await?;
@@ -131,7 +140,7 @@ async fn insert(
     let id = profile_id(cell, &seed);
     let mut profile = Profile::new(id.clone(), service.context.now_ms());
     for given in &request.identities {
-        let identity = parse_identity(given, call)?;
+        let identity = parse_identity(service, given, call).await?;
         profile.add(&identity)?;
         if given.verified {
             profile.vouch_for(&identity);
@@ -182,7 +191,7 @@ async fn add(
     call: &ForwardCall,
 ) -> Result<v1::AddIdentityResponse, Refusal> {
     let given = &request.identity.clone().unwrap_or_default();
-    let added = &[parse_identity(given, call)?];
+    let added = &[parse_identity(service, given, call).await?];
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         service.check_residency(&profile, added)?;
@@ -204,16 +213,18 @@ async fn remove(
     request: &v1::RemoveIdentityRequest,
     call: &ForwardCall,
 ) -> Result<v1::RemoveIdentityResponse, Refusal> {
-    let identity = &address_of(request.identity.as_ref())?;
+    let spellings = &service.spellings_of(request.identity.as_ref()).await?;
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         require_supervisor(principal(call)?)?;
+        let listed = spellings.iter().find(|spelling| profile.member(spelling).is_some());
+        let identity = listed.unwrap_or(&spellings[0]);
         let origin = &require_member(&profile, identity)?.origin;
         if !origin.is_empty() {
             let message = format!("the identity came with a merge; unmerge {origin} first");
             return Err(not_allowed(message));
         }
-        profile.members.retain(|member| !member.is(identity));
+        profile.remove(identity);
         if profile.members.iter().all(|member| !member.origin.is_empty()) {
             return Err(not_allowed("a profile's last identity cannot be removed"));
         }

@@ -164,7 +164,7 @@ impl Customers for Service {
         // A caller can forge their number, even if it is known to be the customer's.
         let is_provable = |member: &&Member| !self.context.is_phone_line(&member.account);
         let own = profile.member(identity).filter(is_provable);
-        let proven = profile.members.iter().filter(is_provable).filter(|other| {
+        let proven = profile.current_members().filter(is_provable).filter(|other| {
             !other.is(identity) && own.is_some_and(|own| own.is_proven_same(other))
         });
         let pointer = pointer_to(&profile, identity).unwrap_or_default();
@@ -213,9 +213,14 @@ impl Customers for Service {
         check_count("identities", identities.len(), IDENTITIES_MAX)?;
         let mut normal = Vec::new();
         for given in identities {
-            let identity = address(&given.account, &given.customer)?;
-            if !normal.contains(&identity) {
-                normal.push(identity);
+            let Address { account, customer } = address(&given.account, &given.customer)?;
+            // A placeholder would make one person of all who have it, but must not stop a sign-in.
+            match self.context.parse_identity("address", &account, &customer).await {
+                Ok(identity) if normal.contains(&identity) => {}
+                Ok(identity) => normal.push(identity),
+                Err(refused) => {
+                    tracing::warn!(account, refused.message, "an identity is not linked")
+                }
             }
         }
         let details = Details::default();

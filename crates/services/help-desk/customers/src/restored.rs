@@ -111,7 +111,8 @@ impl Service {
     ) -> Result<BTreeSet<String>, Refusal> {
         let listed = lacking.iter().map(|tombstone| &tombstone.id);
         let missing = listed.chain(recent.keys()).cloned().collect();
-        let mut search = IdentitySearch { missing, ..IdentitySearch::default() };
+        let forms = self.context.number_forms();
+        let mut search = IdentitySearch { missing, forms, ..IdentitySearch::default() };
         self.identify_in_profiles(&mut search).await?;
         self.erase_found(&mut search, recent).await?;
         self.identify_in_open(&mut search).await?;

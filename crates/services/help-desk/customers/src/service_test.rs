@@ -1,5 +1,6 @@
 //! Tests of `CustomerService`, on in-memory stores and a fake engine.
 
+mod address_test;
 mod callers_test;
 mod crm_test;
 mod distance_test;
@@ -45,6 +46,7 @@ impl Channels for Others {
             return None;
         }
         Some(ChannelInfo {
+            adapter: account.split('-').next().unwrap_or_default().to_owned(),
             is_email: account.starts_with("mail"),
             has_forgeable_senders: *self.1.lock(),
             authenticates_senders: *self.3.lock(),
