@@ -33,7 +33,7 @@ pub(crate) struct Blocks(pub(crate) Arc<Service>);
 
 impl Blocks {
     /// Returns the entry that an item stands for.
-    fn entry_of(&self, item: &portable::Block) -> Result<Block, Refusal> {
+    async fn entry_of(&self, item: &portable::Block) -> Result<Block, Refusal> {
         let known = KINDS.iter().find(|(name, _)| *name == item.kind);
         let problem = "must be customer, network, email, domain or phone";
         let (name, kind) = known.ok_or_else(|| field_invalid("kind", problem))?;
@@ -44,7 +44,7 @@ impl Blocks {
             ..AddBlockRequest::default()
         };
         let (id, value) = if item.hash.is_empty() {
-            parse(&self.0, &request)?
+            parse(&self.0, &request).await?
         } else {
             check_hash(&item.hash)?;
             (format!("{name}-{}", item.hash), String::new())
@@ -61,7 +61,7 @@ impl Blocks {
     }
 
     /// Returns the item for an entry, or `None` if another cluster cannot use it.
-    fn item_of(&self, block: Block) -> Option<portable::Block> {
+    async fn item_of(&self, block: Block) -> Option<portable::Block> {
         let (kind, hash) = block.id.split_once('-')?;
         let by_value = portable::Block {
             kind: kind.to_owned(),
@@ -70,7 +70,7 @@ impl Blocks {
             hash: String::new(),
             expires_ms: block.expires_wall_ms,
         };
-        if self.entry_of(&by_value).is_ok_and(|entry| entry.id == block.id) {
+        if self.entry_of(&by_value).await.is_ok_and(|entry| entry.id == block.id) {
             return Some(by_value);
         }
 
@@ -82,13 +82,13 @@ impl Blocks {
     }
 
     /// Returns the record to store, or `None` if the entry has ended or is listed already.
-    fn new_record(
+    async fn new_record(
         &self,
         item: &portable::Block,
         added: &BTreeSet<String>,
     ) -> Result<Option<BlockRecord>, Refusal> {
         let service = &*self.0;
-        let block = self.entry_of(item)?;
+        let block = self.entry_of(item).await?;
         let is_listed = added.contains(&block.id)
             || service.context.store.local_control().get::<BlockRecord>(&block.id)?.is_some();
         if is_listed || block.has_expired(service.context.now_ms()) {
@@ -107,7 +107,7 @@ impl Portable for Blocks {
         let mut transactions = Vec::new();
         for item in items {
             let Item::Block(item) = item else { return Err(internal("the item is not a block")) };
-            match self.new_record(item, &added) {
+            match self.new_record(item, &added).await {
                 Err(refused) => outcomes.push(Outcome::of_refusal(refused)?),
                 Ok(None) => outcomes.push(Outcome::of(Verdict::Existing)),
                 Ok(Some(record)) => {
@@ -138,7 +138,7 @@ impl Portable for Blocks {
         let mut items = Vec::new();
         for block in join_all(reads).await {
             if !block.has_expired(service.context.now_ms()) && !excluded.contains(&block.account) {
-                items.extend(self.item_of(block).map(Item::Block));
+                items.extend(self.item_of(block).await.map(Item::Block));
             }
         }
         Ok(Exported { items, next_cursor })
