@@ -13,11 +13,13 @@ source "$here/../../interop/three-nodes.sh"
 export ANTIPHON_ADDR=127.0.0.1:$port ANTIPHON_TOKEN=$admin_token
 cd "$work"
 
-"$antiphon" ticket settings | jq '.departments += [{key: "legal", name: "Legal", private: true}]' >tickets.json
+"$antiphon" ticket settings | jq '.settings.departments += [{key: "legal", name: "Legal", private: true}]' >tickets.json
 "$antiphon" ticket settings --apply tickets.json
 
-"$antiphon" api CreateCustomer details.name="Erika Mustermann" details.level=gold \
-    'identities=[{"account": "mail-us", "address": "erika@example.com"}]'
+curl --silent --show-error --fail-with-body --header "authorization: Bearer $ANTIPHON_TOKEN" \
+    --json '{"requestId": "erika", "details": {"name": "Erika Mustermann", "level": "gold"},
+        "identities": [{"account": "mail-us", "address": "erika@example.com"}]}' \
+    "${urls[0]}/antiphon.customers.v1.CustomerService/CreateCustomer"
 ordinary=$("$antiphon" ticket create "Teapot arrived broken" --account mail-us --customer erika@example.com)
 "$antiphon" ticket comment "$ordinary" "A replacement is on its way. 已补发。"
 "$antiphon" ticket create "Claim for damages" --account mail-us --customer erika@example.com --department legal \
