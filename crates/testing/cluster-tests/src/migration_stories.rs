@@ -207,6 +207,35 @@ async fn export_carries_blocks_and_erasures() {
     dev.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
+    let (env, _) = env_with_running_clock(6406);
+    let dev = formed(&env, false).await;
+    let admins = [client_of(&env, &dev.api_addresses()[..1])];
+    let file = include_str!("../../../../tests/data/golden/format-6.jsonl");
+    for dry_run in [true, false] {
+        let done = import(&admins, file, dry_run).await;
+        assert_eq!(done.state(), ImportState::Done, "{}", done.problem);
+        // One customer, and two tickets with one note each.
+        assert_eq!((added(&done), done.skipped_items), (vec![1, 2, 2], 0));
+    }
+
+    let exported = export(&admins[0]).await;
+    let lines: Vec<Value> =
+        exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(lines[0]["private_queues"], json!(["department-legal", "department-support"]));
+    for (subject, queue, note) in [
+        ("Claim for damages", "department-legal", "Our lawyer advises a settlement."),
+        ("Teapot arrived broken", "department-support", "A replacement is on its way. 已补发。"),
+    ] {
+        let line = lines.iter().find(|line| line["thread"]["subject"] == subject).unwrap();
+        assert_eq!(line["thread"]["queue"], queue);
+        assert_eq!(line["thread"]["messages"][0]["text"], note);
+        assert_eq!(line["thread"]["messages"][0]["internal"], true);
+    }
+    dev.shutdown().await;
+}
+
 async fn adds_missing_accounts(admins: &[Client], exported: &str) {
     let names = r#""names":{"account/old-mail":"Old shop"}"#;
     let file = exported.replace("mail-us", "old-mail").replace(r#""names":{}"#, names);
