@@ -267,6 +267,10 @@ impl Service {
                 if book.record.is_turned_off() {
                     book.record.address = None;
                 }
+                // A node of 0.3.0 knows only one address for each customer, and would remove this one.
+                if self.context.cluster.cluster_version() < types::version::VERSION_11 {
+                    book.record.choose(address, book.now_ms);
+                }
             }
             None => book.record.choose(address, book.now_ms),
         }

@@ -169,6 +169,11 @@ async fn key_retirement_ends_what_the_table_says() {
     check_column("Key retired").await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn new_identity_secret_ends_what_the_table_says() {
+    check_column("Identity secret replaced").await;
+}
+
 async fn check_column(column: &str) {
     let script = script();
     let mut faults = Box::pin(wrong_cells(&script, column, None)).await;
