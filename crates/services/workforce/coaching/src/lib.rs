@@ -6,10 +6,12 @@
 //! | `scorecards`, `settings` | Collects a month's figures from other services, and stores the goals. |
 //! | `training` | Assignments, and the `Coaching` link. |
 //! | `titles` | The titles that data residency keeps in a cell. |
+//! | `personal_data` | The export, erasure and redaction of titles. |
 //! | `plans` | Onboarding, limits and earned skills, in the records that routing obeys. |
 //!
 //! All other records are in the control group. Scorecards are computed on request and never stored.
 
+mod personal_data;
 mod plans;
 mod score;
 #[cfg(test)]
@@ -27,8 +29,8 @@ use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{not_found, permission_denied};
 use requests::validate;
 use service_kit::{
-    CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile,
-    is_unlimited, manages_agent,
+    CONTROL_GROUP, Coaching, Entity, Order, PersonalData, Registry, Scan, ServiceContext,
+    agent_profile, is_unlimited, manages_agent,
 };
 use types::routing_config::{AgentProfile, RoutingConfig};
 
@@ -48,6 +50,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
     context.follows_reports::<v1::TrainingAssignment>(|_| training::FORMER_DAYS, |_, _| {});
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
     let mover = service.clone();
     context.move_text_with("move the titles of training", move || {
         let service = mover.clone();

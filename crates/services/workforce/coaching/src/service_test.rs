@@ -277,6 +277,39 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
 }
 
 #[tokio::test]
+async fn erasure_removes_the_titles_of_training_from_the_customers_conversations() {
+    let fixture = Fixture::start();
+    fixture.cluster.place_accounts("-de", &[2]);
+    fixture.restrict_account("mail-de", &["fra"]);
+    *fixture.cluster.version.lock() = VERSION_11;
+    let link = fixture.context.links.coaching.get().unwrap();
+    for (conversation_id, title) in [("c1-1", "Nowak"), ("c1-2", "Refunds"), ("c2-1", "Ms Nowak")] {
+        let task = TrainingTask {
+            id: format!("review-{conversation_id}"),
+            agent: LI.to_owned(),
+            title: title.to_owned(),
+            conversation_id: conversation_id.to_owned(),
+            minutes: 30,
+            ..TrainingTask::default()
+        };
+        link.assign(&task).await.unwrap();
+    }
+
+    let service = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let conversation_ids = vec!["c1-1".to_owned(), "c2-1".to_owned()];
+    let subject = service_kit::DataSubject { conversation_ids, ..Default::default() };
+    let exported = service.export(&subject).await.unwrap();
+    assert_eq!(Vec::from_iter(exported.iter().map(|(_, it)| &it["title"])), ["Nowak", "Ms Nowak"]);
+
+    service.erase(&subject).await.unwrap();
+    let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap().assignments;
+    let titles = Vec::from_iter(listed.into_iter().map(|assignment| assignment.title));
+    assert_eq!(titles, ["Review of c2-1", "Refunds", "Review of c1-1"]);
+    let retitled = [((LI.to_owned(), "Nowak".to_owned()), "Review of c1-1".to_owned())];
+    assert_eq!(*fixture.world.retitled.lock().unwrap(), retitled.into());
+}
+
+#[tokio::test]
 async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
     let fixture = Fixture::start();
     let link = fixture.context.links.coaching.get().unwrap();

@@ -18,12 +18,12 @@ use crate::v1::TrainingAssignment;
 const MOVED_MAX: usize = 200;
 
 impl TrainingAssignment {
-    fn neutral_title(&self) -> String {
+    pub(crate) fn neutral_title(&self) -> String {
         format!("Review of {}", self.conversation_id)
     }
 
     /// Returns the cell that has the title, unless the assignment has it.
-    fn title_cell(&self) -> Option<u32> {
+    pub(crate) fn title_cell(&self) -> Option<u32> {
         conversation_cell(&self.conversation_id).filter(|_| self.title == self.neutral_title())
     }
 }
