@@ -287,8 +287,13 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await expect(identities).toHaveCount(2);
 
   await choose(page, "More actions", "Export the data");
-  const [download] = await Promise.all([page.waitForEvent("download"), submit(page, "Download")]);
-  const exported = JSON.parse(await readFile(await download.path(), "utf8"));
+  const downloads = [];
+  page.on("download", (download) => downloads.push(download));
+  await submit(page, "Download");
+  await expect
+    .poll(() => downloads.map((download) => download.suggestedFilename()))
+    .toEqual([`${customerId}.json`, `${customerId}-internal.json`]);
+  const exported = JSON.parse(await readFile(await downloads[0].path(), "utf8"));
   expect(exported.profile.details.name).toBe("Jo Weber");
   expect(JSON.stringify(exported.conversations)).toContain("Where is my parcel?");
 
@@ -304,4 +309,37 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await expect(api("SupervisorService/GetTranscript", { conversationId })).rejects.toThrow();
   await page.goto(`${cluster.url}/customers/${customerId}`);
   await expect(page.getByText("Profile not available")).toBeVisible();
+});
+
+test("an admin finds an address without a profile, and chooses among its visitors", async ({ page, cluster, team }) => {
+  const { api } = cluster;
+  const address = `${team.agent}@example.com`;
+  const ticket = { account: team.account, customer: address, customerName: "Jo Weber", subject: "Made by staff" };
+  await api("TicketService/CreateTicket", { requestId: newId(), ...ticket });
+  const chats = [];
+  for (const displayName of ["Jo", "Stranger"]) {
+    const open = { account: team.account, customer: newId(), displayName, text: `From ${displayName}` };
+    const { conversationId } = await api("ConversationService/Open", { requestId: newId(), ...open });
+    await api("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: { email: address } });
+    chats.push(conversationId);
+  }
+  const names = async () =>
+    (await api("CustomerService/SearchCustomers", { query: address })).addressMatches.map(({ name }) => name);
+  await expect.poll(names).toEqual(expect.arrayContaining(["Jo Weber", "Jo", "Stranger"]));
+
+  await signIn(page, cluster.url, "admin", `/customers?q=${address}`);
+  await page.getByRole("link", { name: /Jo Weber/ }).click();
+  await expect(page.getByRole("region", { name: "Profile" })).toContainText("Made by staff");
+  await expectAccessible(page, "customers-without-profile");
+
+  const dialog = page.getByRole("dialog");
+  await choose(page, "Export or erase this address", "Erase the customer");
+  await expect(dialog).toContainText(/Made by staff.*may be other people.*From Stranger/s);
+  await input(dialog, "Include Jo").check();
+  await input(dialog, "Reason, for the audit log").fill("Request 7");
+  await dialog.getByRole("checkbox", { name: /I have checked/ }).check();
+  await expectAccessible(page, "customers-erase-matches");
+  await submit(page, "Erase permanently");
+  await expect(api("SupervisorService/GetTranscript", { conversationId: chats[0] })).rejects.toThrow();
+  expect((await api("WidgetService/GetVisitorDetails", { conversationId: chats[1] })).details.email).toBe("");
 });

@@ -9,33 +9,55 @@ import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { refreshAccounts } from "../inbox/channels.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
+import { AddressActions, WithoutProfile } from "./address.js";
 import { CreateDialog } from "./edit.js";
 import { ImportDialog } from "./import.js";
 import { t } from "./messages.js";
 import { Profile } from "./profile.js";
 import { Match, SearchField, loadSheet, useSearch } from "./search.js";
-import { profilePath } from "./summary.js";
+import { customerOf, isAddress, profilePath } from "./summary.js";
+
+/** Returns what selects a match on this screen: its profile's ID, or else its own. @param {customers.CustomerMatch} match */
+const keyOf = (match) => match.customerId || match.matchId;
+
+/** @param {customers.CustomerMatch} match */
+function noteOn({ confirmed, customerId }) {
+  if (!confirmed) return t("addressUnconfirmed");
+  return t(customerId ? "addressConfirmed" : "noProfile");
+}
 
 /** @param {{search: ReturnType<typeof useSearch>, isFiltered: boolean, selected?: string}} props */
 function Results({ search, isFiltered, selected }) {
-  return whenLoaded(
-    search,
-    ({ customers, missingCells, hasMore }) => html`<${PartialBanner} cells=${missingCells} />
-      <p class="order" role="status">${isFiltered ? t(hasMore ? "firstMatches" : "matches", { count: customers.length }) : t("recent")}</p>
+  /** @param {string} id @param {customers.Customer} customer @param {string} [note] */
+  const row = (id, customer, note) => html`<li key=${id}>
+    <a class="match" href=${profilePath(id) + location.search}
+      aria-current=${id === selected ? "page" : undefined}><${Match} customer=${customer} note=${note} /></a>
+  </li>`;
+  return whenLoaded(search, ({ customers, addressMatches, missingCells, hasMore }) => {
+    const count = customers.length + addressMatches.length;
+    return html`<${PartialBanner} cells=${missingCells} />
+      <p class="order" role="status">${isFiltered ? t(hasMore ? "firstMatches" : "matches", { count }) : t("recent")}</p>
       ${
-        customers.length === 0 &&
+        count === 0 &&
         (isFiltered
           ? html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`
           : html`<${Empty} icon="contact" title=${t("noCustomers")} text=${t("noCustomersText")} />`)
       }
-      <ul aria-label=${app("customers")}>${customers.map(
-        (customer) => html`<li key=${customer.customerId}>
-          <a class="match" href=${profilePath(customer.customerId) + location.search}
-            aria-current=${customer.customerId === selected ? "page" : undefined}><${Match} customer=${customer} /></a>
-        </li>`,
-      )}</ul>
-      ${hasMore && html`<button type="button" class="btn small more" onClick=${search.showMore}>${t("showMore")}</button>`}`,
-  );
+      <ul aria-label=${app("customers")}>
+        ${customers.map((customer) => row(customer.customerId, customer))}
+        ${addressMatches.map((match) => row(keyOf(match), customerOf(match), noteOn(match)))}
+      </ul>
+      ${hasMore && html`<button type="button" class="btn small more" onClick=${search.showMore}>${t("showMore")}</button>`}`;
+  });
+}
+
+/** @param {{id: string, search: ReturnType<typeof useSearch>}} props */
+function Selected({ id, search }) {
+  const match = search.data?.addressMatches.find(({ matchId }) => matchId === id);
+  if (match && !match.customerId) return html`<${WithoutProfile} match=${match} onChange=${search.reload} />`;
+  // Only the search knows a match's ID, and its identity can have got a profile since.
+  if (!id.startsWith("cus_") && !search.data && !search.error) return null;
+  return html`<${Profile} id=${match?.customerId ?? id} onChange=${search.reload} />`;
 }
 
 export function Screen() {
@@ -65,11 +87,12 @@ export function Screen() {
       </header>
       <div role="search"><${SearchField} value=${text} onChange=${(/** @type {string} */ q) => setQuery({ q })} /></div>
       <div class="scroll"><${Results} search=${search} isFiltered=${!!text.trim()} selected=${selected} /></div>
+      ${hasRole("ROLE_ADMIN") && isAddress(text.trim()) && html`<${AddressActions} address=${text.trim()} onChange=${search.reload} />`}
     </div>
     ${selected && html`<a class="back row link" href="/customers${location.search}">${icon("arrow-left")}${app("customers")}</a>`}
     ${
       selected
-        ? html`<${Profile} key=${selected} id=${selected} onChange=${search.reload} />`
+        ? html`<${Selected} key=${selected} id=${selected} search=${search} />`
         : html`<${Empty} icon="contact" title=${t("selectTitle")} text=${t("selectText")}>
           <button type="button" class="btn" onClick=${() => setDialog({ View: CreateDialog })}>${icon("plus")}${t("createProfile")}</button>
         <//>`

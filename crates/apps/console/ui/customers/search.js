@@ -27,14 +27,16 @@ async function search(query, wanted, signal) {
     /** @type {Set<string>} */ (new Set()),
   ];
   const request = { query, recentFirst: !query && wanted <= RECENT_MAX };
-  let pageToken = "";
+  let [pageToken, addressMatches] = ["", /** @type {customers.CustomerMatch[]} */ ([])];
   do {
     const page = await connection.call("CustomerService/SearchCustomers", { ...request, pageToken }, { signal });
     for (const customer of page.customers) found.set(customer.customerId, customer);
+    addressMatches = addressMatches.concat(page.addressMatches);
     for (const cell of page.missingCells) missing.add(cell);
     pageToken = tokenAfter(page, page.customers.length < ROWS_STEP);
   } while (pageToken && found.size < wanted);
-  return { customers: [...found.values()], missingCells: [...missing], hasMore: !!pageToken };
+  addressMatches = addressMatches.filter(({ customerId }) => !found.has(customerId));
+  return { customers: [...found.values()], addressMatches, missingCells: [...missing], hasMore: !!pageToken };
 }
 
 /** Returns every matching profile for a CSV file. @param {string} text */
@@ -88,14 +90,15 @@ export function SearchField({ value, onChange }) {
 
 /**
  * The content of a search result. `exact` also shows addresses that are IDs, which tell namesakes apart.
- * @param {{customer: customers.Customer, exact?: boolean}} props
+ * @param {{customer: customers.Customer, exact?: boolean, note?: string}} props
  */
-export function Match({ customer, exact = false }) {
+export function Match({ customer, exact = false, note }) {
   const name = profileName(customer);
   const contact = exact ? customer.identities.map(addressText).join(" · ") : contactText(customer);
   return html`<${Avatar} name=${name} size="m" />
     <span class="grow">
       <span class="row"><b class="clip">${plain(name)}</b><${Level} level=${customer.details?.level} /></span>
       <span class="clip muted sm">${plain(contact)}</span>
+      ${note && html`<span class="clip muted sm">${note}</span>`}
     </span>`;
 }

@@ -40,6 +40,14 @@ export function profileName({ details, identities: [first], customerId }) {
   return details?.name || (first ? addressText(first) : customerId);
 }
 
+/** Returns a customer who has no stored profile, or of whom only this much is known. @param {Pick<customers.CustomerMatch, "customerId" | "name" | "identities">} match */
+export function customerOf({ customerId, name, identities }) {
+  return /** @type {customers.Customer} */ ({ customerId, identities, details: { name } });
+}
+
+/** Returns true for a whole email address or international phone number. @param {string} text */
+export const isAddress = (text) => /^[^\s@]+@[^\s@]+\.[^\s@.]+$|^\+(?:[ ()./-]*\d){7,15}$/.test(text);
+
 /** Returns true if Antiphon can send a message through an account without the customer being connected. @param {string} account */
 export function hasAdapter(account) {
   return accounts.value.some((other) => other.account === account && other.adapter);
