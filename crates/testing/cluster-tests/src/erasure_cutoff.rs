@@ -45,6 +45,7 @@ async fn customer_who_returns_at_once_is_kept_although_the_leader_crashed_during
             customer_id: found.unwrap().customer.unwrap().customer_id,
             reason: "on request".to_owned(),
             identity: None,
+            match_ids: Vec::new(),
         };
         let crash = async {
             tokio::time::sleep(Duration::from_millis(crash_after_ms)).await;

@@ -41,6 +41,7 @@ mod divergence;
 mod drain;
 mod drill;
 mod eras;
+mod erasure_by_address;
 mod erasure_canary;
 mod erasure_cutoff;
 mod error_reasons;

@@ -49,6 +49,7 @@ async fn conversation_is_found_across_a_leader_change_until_its_customer_is_eras
         customer_id: client.call(create).await.unwrap().customer_id,
         reason: "requested".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     client.call(erase).await.unwrap();
     until_found(&client, "hello", &later).await;

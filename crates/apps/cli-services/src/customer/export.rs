@@ -1,8 +1,9 @@
-//! `antiphon customer export`: writes everything about a customer to a directory.
+//! `antiphon customer export`: writes everything about a customer to two directories. One can be handed
+//! to the customer, and the other has what staff and other people wrote.
 //!
-//! The directory is readable only by its owner, and gets its name only when it is complete.
+//! Each is readable only by its owner, and gets its name only when it is complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -18,15 +19,21 @@ use customers::v1::ExportCustomerRequest;
 use proto_api::v1::ErrorReason;
 use reqwest::Url;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use super::{connect, find, identity_without_profile};
+use super::connect;
+use super::selection::SelectionArgs;
 use crate::attachment;
 
+type Transcript = api::SupervisorServiceGetTranscriptResponse;
+
 /// Write a customer's profile, records, transcripts and files to a new directory.
+///
+/// Staff notes and other people's mail go to `DIR-internal`, so that `DIR` can be handed over.
 #[derive(Args)]
 pub struct ExportArgs {
-    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
-    customer: String,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// The directory to create.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
@@ -34,51 +41,106 @@ pub struct ExportArgs {
     conn: ConnectionArgs,
 }
 
-pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
-    let to = args.to.as_path();
-    if to.exists() {
-        let message = format!("{} already exists", to.display());
-        return Err(CliError::usage(message).with_hint("--to with a new directory"));
+/// One of the two directories, while it is being written.
+struct Part {
+    to: PathBuf,
+    partial: TempDir,
+    /// The files of its records that no transcript has had so far.
+    other_files: Vec<ListedFile>,
+    file_count: u64,
+}
+
+impl Part {
+    fn create(to: PathBuf) -> Result<Self, CliError> {
+        if to.exists() {
+            let message = format!("{} already exists", to.display());
+            return Err(CliError::usage(message).with_hint("--to with a new directory"));
+        }
+        let partial = tempfile::Builder::new()
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir_in(to.parent().unwrap_or(&to));
+        let partial = partial.map_err(|error| CliError::unwritable(&to, &error))?;
+        Ok(Self { to, partial, other_files: Vec::new(), file_count: 0 })
     }
+
+    fn add_records(&mut self, records_json: &str) -> Result<(), CliError> {
+        self.other_files = listed_files(records_json)?;
+        write(&self.partial.path().join("records.json"), records_json)
+    }
+
+    /// Writes a transcript with its files.
+    async fn add_transcript(
+        &mut self,
+        client: &Client,
+        target: &Target,
+        id: &str,
+        transcript: Transcript,
+    ) -> Result<(), CliError> {
+        let dir = self.partial.path().join("conversations").join(file_name(id));
+        let value = json::to_value("SupervisorServiceGetTranscriptResponse", &transcript)?;
+        write(&dir.join("transcript.json"), format!("{value:#}\n"))?;
+
+        let messages = transcript.items.iter().filter_map(message_in);
+        let files = messages.flat_map(|message| &message.attachments);
+        for (file_id, name) in BTreeMap::from_iter(files.map(|file| (&file.id, &file.name))) {
+            let Some(bytes) = download(client, target, id, file_id).await? else {
+                eprintln!("warning: the file {name} of {id} no longer exists");
+                continue;
+            };
+            write(&dir.join("files").join(file_name(&format!("{file_id:.12}-{name}"))), bytes)?;
+            self.other_files.retain(|file| file.id != *file_id);
+            self.file_count += 1;
+        }
+        Ok(())
+    }
+
+    /// Adds the remaining files, names the directory, and returns the number of its files.
+    async fn finish(self, target: &Target) -> Result<u64, CliError> {
+        let dir = self.partial.path();
+        let saved = save_files(target, self.other_files, &dir.join("files")).await?;
+        fs::rename(dir, &self.to).map_err(|error| CliError::unwritable(&self.to, &error))?;
+        Ok(self.file_count + saved)
+    }
+}
+
+pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
+    let mut internal_name = args.to.file_name().unwrap_or_default().to_owned();
+    internal_name.push("-internal");
+    let internal_to = args.to.with_file_name(internal_name);
+    let mut own = Part::create(args.to.clone())?;
+    let mut internal = Part::create(internal_to.clone())?;
+
     let client = connect(&args.conn)?.client;
     let target = Target::from_args(&args.conn.nodes)?;
-    let mut request = ExportCustomerRequest::default();
-    match identity_without_profile(&client, &args.customer).await? {
-        Some(identity) => request.identity = Some(identity),
-        None => request.customer_id = find(&client, &args.customer).await?.customer_id,
+    let selection = args.selection.resolve(&client).await?;
+    eprint!("{}", selection.describe("exported"));
+    let mut request = ExportCustomerRequest {
+        customer_id: selection.customer_id,
+        identity: selection.identity,
+        match_ids: selection.match_ids,
+        ..ExportCustomerRequest::default()
+    };
+
+    let mut page = client.call(request.clone()).await?;
+    if let Some(profile) = &page.customer {
+        let profile = json::to_value("antiphon.customers.v1.Customer", profile)?;
+        write(&own.partial.path().join("profile.json"), format!("{profile:#}\n"))?;
+    } else {
+        eprintln!("{} has no profile", args.selection.customer);
     }
-    let partial = tempfile::Builder::new()
-        .permissions(fs::Permissions::from_mode(0o700))
-        .tempdir_in(to.parent().unwrap_or(to));
-    let partial = partial.map_err(|error| CliError::unwritable(to, &error))?;
-    let dir = partial.path();
+    own.add_records(&page.records_json)?;
+    internal.add_records(&page.internal_records_json)?;
+    let internal_ids = BTreeSet::from_iter(std::mem::take(&mut page.internal_message_ids));
+
     let mut conversations = 0_u64;
-    let mut files = 0_u64;
-    let mut other_files = Vec::new();
     loop {
-        let page = client.call(request.clone()).await?;
-        if request.page_token.is_empty() {
-            if let Some(profile) = &page.customer {
-                let profile = json::to_value("antiphon.customers.v1.Customer", profile)?;
-                write(&dir.join("profile.json"), format!("{profile:#}\n"))?;
-            } else {
-                eprintln!("{} has no profile", args.customer);
-            }
-            other_files = listed_files(&page.records_json)?;
-            write(&dir.join("records.json"), page.records_json)?;
-        }
         for conversation in page.conversations {
             let id = conversation.conversation_id;
-            let dir = dir.join("conversations").join(file_name(&id));
-            for (attachment, name) in transcript(&client, &id, &dir).await? {
-                let Some(bytes) = download(&client, &target, &id, &attachment).await? else {
-                    eprintln!("warning: the file {name} of {id} no longer exists");
-                    continue;
-                };
-                let name = file_name(&format!("{attachment:.12}-{name}"));
-                write(&dir.join("files").join(name), bytes)?;
-                other_files.retain(|file| file.id != attachment);
-                files += 1;
+            let mut whole = transcript(&client, &id).await?;
+            let withheld = set_apart(&mut whole, &internal_ids);
+            own.add_transcript(&client, &target, &id, whole).await?;
+            if withheld != Transcript::default() {
+                internal.add_transcript(&client, &target, &id, withheld).await?;
             }
             conversations += 1;
         }
@@ -86,18 +148,38 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
             break;
         }
         request.page_token = page.next_page_token;
+        page = client.call(request.clone()).await?;
     }
-    files += save_files(&target, other_files, &dir.join("files")).await?;
-    fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
+
+    let files = internal.finish(&target).await? + own.finish(&target).await?;
     match args.conn.output {
         OutputFormat::Json => outln!("{}", json!({"conversations": conversations, "files": files})),
         OutputFormat::Table => {
-            let to = to.display();
+            let to = args.to.display();
             eprintln!("wrote {to}; conversations: {conversations}, files: {files}");
-            eprintln!("review it first: it includes internal notes and mail with third parties");
+            eprintln!("staff notes and other people's mail are in {}", internal_to.display());
         }
     }
     Ok(Exit::Ok)
+}
+
+fn message_in(item: &api::TranscriptItem) -> Option<&api::Message> {
+    match &item.content {
+        Some(api::transcript_item::Content::Message(message)) => Some(message),
+        _ => None,
+    }
+}
+
+/// Takes the notes out of a transcript, and the messages that have one of `message_ids`.
+fn set_apart(whole: &mut Transcript, message_ids: &BTreeSet<String>) -> Transcript {
+    let is_internal = |item: &mut api::TranscriptItem| {
+        message_in(item).is_some_and(|message| message_ids.contains(&message.request_id))
+    };
+    Transcript {
+        items: whole.items.extract_if(.., is_internal).collect(),
+        notes: std::mem::take(&mut whole.notes),
+        ..Transcript::default()
+    }
 }
 
 /// A file of the customer, such as a mail's body or a ticket's attachment.
@@ -158,13 +240,9 @@ fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), CliError> {
     written.map_err(|error| CliError::unwritable(path, &error))
 }
 
-/// Writes a whole transcript with its notes, and returns the names of its files by ID.
-async fn transcript(
-    client: &Client,
-    id: &str,
-    dir: &Path,
-) -> Result<BTreeMap<String, String>, CliError> {
-    let mut all = api::SupervisorServiceGetTranscriptResponse::default();
+/// Reads a whole transcript with its notes.
+async fn transcript(client: &Client, id: &str) -> Result<Transcript, CliError> {
+    let mut all = Transcript::default();
     loop {
         let request = api::SupervisorServiceGetTranscriptRequest {
             conversation_id: id.to_owned(),
@@ -178,20 +256,9 @@ async fn transcript(
         all.items.extend(page.items);
         all.notes.extend(page.notes);
         if page.next_page_token.is_empty() {
-            break;
+            return Ok(all);
         }
     }
-    let value = json::to_value("SupervisorServiceGetTranscriptResponse", &all)?;
-    write(&dir.join("transcript.json"), format!("{value:#}\n"))?;
-    let mut files = BTreeMap::new();
-    for item in all.items {
-        if let Some(api::transcript_item::Content::Message(message)) = item.content {
-            files.extend(
-                message.attachments.into_iter().map(|attachment| (attachment.id, attachment.name)),
-            );
-        }
-    }
-    Ok(files)
 }
 
 /// Returns a conversation's file, or `None` if it no longer exists.

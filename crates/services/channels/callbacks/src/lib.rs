@@ -25,6 +25,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let lifecycle = Arc::new(lifecycle::Lifecycle(context.clone()));
     let personal_data: Arc<dyn PersonalData> = lifecycle.clone();
     (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    context.index_addresses::<stored::Callback>();
     registry.workers.push(lifecycle.clone());
     registry.timers.push(lifecycle);
 }

@@ -1,15 +1,17 @@
 //! The stored callback: its indexes, how it follows its conversation, and its retention and erasure.
 //!
-//! Invariant: a callback has index keys and a timer while its conversation is open, and an expiry
-//! afterward.
+//! Invariant: a callback is in the lists and has a timer while its conversation is open, and has an
+//! expiry afterward.
 
 use proto_api::v1::Refusal;
 use records::Record;
 use requests::errors::is_conversation_gone;
 use serde_json::{Value, json};
+use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Redaction, ServiceContext, Snapshot,
-    Stored, Timer, Transaction, Worker, has_ended,
+    Address, AddressHolder, AddressUse, DAY_MS, DataSubject, Entity as _, FeedEvent, GivenAddress,
+    PersonalData, Redaction, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+    has_ended,
 };
 
 use crate::stored::Callback;
@@ -28,14 +30,21 @@ pub(crate) fn number_key(phone: &str) -> String {
     format!("address/{phone}")
 }
 
+impl GivenAddress for Callback {
+    fn given_addresses(&self) -> Vec<&str> {
+        vec![&self.phone]
+    }
+}
+
 service_kit::entity!(|callback| Callback {
     kind: "callback",
     id: callback.conversation_id.clone(),
     index_keys: {
+        let mut keys = callback.address_keys();
         if callback.expires_wall_ms != 0 {
-            return Vec::new();
+            return keys;
         }
-        let mut keys = vec![format!("{OPEN_PREFIX}{:013}", callback.requested_wall_ms)];
+        keys.push(format!("{OPEN_PREFIX}{:013}", callback.requested_wall_ms));
         if callback.anonymous {
             keys.push(number_key(&callback.phone));
             keys.push(account_key(&callback.account));
@@ -150,6 +159,30 @@ impl PersonalData for Lifecycle {
         };
         let callbacks = self.0.store.get_by_conversation(&subject.conversation_ids).await?;
         Ok(callbacks.into_iter().map(export).collect())
+    }
+
+    /// Anyone can ask for a call to any number.
+    async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        let callbacks = self.0.with_address::<Callback>(address).await?;
+        let holder = |(_, found): (u32, Stored<Callback>)| AddressHolder {
+            identity: Address { account: found.value.account, customer: found.value.customer },
+            usage: AddressUse::Unconfirmed,
+        };
+        Ok(callbacks.into_iter().map(holder).collect())
+    }
+
+    /// A callback is nothing without its number.
+    async fn forget(&self, address: &str) -> Result<(), Refusal> {
+        for (cell, found) in self.0.with_address::<Callback>(address).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<Callback>(&found.value.conversation_id);
+            self.0.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        self.0.identify_addresses::<Callback>(search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

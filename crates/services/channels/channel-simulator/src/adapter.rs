@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_adapter::{
-    Accepted, Adapter, AdapterFactory, AdapterSpec, Capabilities, Cause, Event, InboundMessage,
-    OptionError, OptionSpec, Options, OutboundMessage, Polled, ProviderError, Retry, SendLimits,
+    Accepted, Adapter, AdapterFactory, AdapterSpec, Capabilities, Cause, Consent, Event,
+    InboundMessage, OptionError, OptionSpec, Options, OutboundMessage, Polled, ProviderError,
+    Retry, SendLimits,
 };
 use platform::Env;
 use proto_api::v1::Refusal;
@@ -109,7 +110,13 @@ fn to_event(entry: Entry, is_mailbox: bool) -> Option<Event> {
     if is_mailbox && !entry.raw.is_empty() {
         return channel_mail::read_mail(&Bytes::from(entry.raw), mail::ADDRESS);
     }
+    let consent = match entry.text.as_str() {
+        "STOP" => Some(Consent::Withdrawn),
+        "START" => Some(Consent::Given),
+        _ => None,
+    };
     Some(Event::Message(InboundMessage {
+        consent,
         provider_id: entry.key,
         sender: entry.address,
         sender_name: entry.display_name,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use service_kit::block_list::without_alias;
 use service_kit::{
-    Address, CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, PersonalData, Redaction, Scan,
+    Address, CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, Order, PersonalData, Redaction, Scan,
     Snapshot, Stored, Transaction,
 };
 
@@ -124,6 +124,21 @@ impl PersonalData for Factory {
         let mut writes = Transaction::default();
         for entry in self.0.scan_values::<Entry>(CONTROL_GROUP, scan).await? {
             writes.delete::<Entry>(&entry.id());
+        }
+        if !writes.is_empty() {
+            self.0.commit(CONTROL_GROUP, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// A mailbox that has only written to the address is not among its accounts.
+    async fn forget(&self, address: &str) -> Result<(), Refusal> {
+        let scan = Scan::prefix(Entry::KIND, Order::Id, "");
+        let mut writes = Transaction::default();
+        for entry in self.0.scan_values::<Entry>(CONTROL_GROUP, scan).await? {
+            if entry.address == address {
+                writes.delete::<Entry>(&entry.id());
+            }
         }
         if !writes.is_empty() {
             self.0.commit(CONTROL_GROUP, writes).await?;

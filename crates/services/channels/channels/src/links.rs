@@ -305,6 +305,11 @@ impl PersonalData for Service {
         Ok(futures::future::try_join_all(exports).await?.into_iter().flatten().collect())
     }
 
+    /// A mail in the outbox can be for a third party.
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[Queued::KIND]
+    }
+
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
         let store = &self.context.store;
         let of_contact = |contact: &Contact| vec![identity(&contact.account, &contact.address)];

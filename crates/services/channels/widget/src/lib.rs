@@ -54,6 +54,7 @@ pub fn register(
     let personal_data: Arc<dyn PersonalData> = widgets.clone();
     let personal_data = Arc::downgrade(&personal_data);
     context.links.personal_data.lock().push(personal_data);
+    context.index_addresses::<stored::Visitor>();
     let link: Arc<dyn HelpWidgets> = widgets.clone();
     context.links.widgets.set(&link);
     let choices: Arc<dyn MailboxChoices> = widgets.clone();

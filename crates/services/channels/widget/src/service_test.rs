@@ -11,14 +11,19 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
 use service_kit::testing::{MemoryChannels, MemoryTickets};
-use service_kit::{Channels, DataSubject, HelpWidgets as _, PersonalData as _, Redaction, Tickets};
+use service_kit::{
+    Channels, DataSubject, Entity as _, HelpWidgets as _, Order, PersonalData as _, Redaction,
+    Scan, Tickets, Transaction,
+};
 use service_testkit::{SAMPLE_ROUTING, TestNode, parse_routing, root_as};
 use tokio::sync::watch;
 use types::ids::RoutingConfigVersion;
 use types::routing_config::VersionedRoutingConfig;
+use types::version::{FIRST_VERSION, VERSION_11};
 
 use crate::availability::with_default_title;
 use crate::pre_chat_test::{appearance, form};
+use crate::stored::Visitor;
 use crate::{Widgets, register, v1};
 
 const ACCOUNT: &str = "web-de";
@@ -254,4 +259,43 @@ async fn help_center_uses_the_preferred_one_of_the_enabled_widgets() {
     let chosen = fixture.widgets.for_help_center("de-AT").unwrap();
     assert_eq!(chosen.account, ACCOUNT);
     assert_eq!(chosen.title, "Larkway");
+}
+
+/// A visitor's details, without the index key of their address.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Format10Visitor {
+    #[prost(string, tag = "1")]
+    conversation_id: String,
+    #[prost(string, tag = "2")]
+    email: String,
+}
+
+service_kit::entity!(|visitor| Format10Visitor {
+    kind: Visitor::KIND,
+    id: visitor.conversation_id.clone(),
+});
+
+#[tokio::test(start_paused = true)]
+async fn address_that_format_10_stored_is_found_before_and_after_it_is_indexed() {
+    let fixture = Fixture::new();
+    let context = &fixture.node.context;
+    *fixture.node.cluster.version.lock() = FIRST_VERSION;
+    let mut writes = Transaction::default();
+    for number in 1..=1_001 {
+        let email = format!("Jo{}@Example.com", number % 1_000);
+        writes.put(&Format10Visitor { conversation_id: format!("c1-{number}"), email });
+    }
+    context.store.commit(1, writes).await.unwrap();
+    let found = async || context.with_address::<Visitor>("jo1@example.com").await.unwrap().len();
+    let indexed = async || {
+        let scan = Scan::prefix(Visitor::KIND, Order::IndexKey, "");
+        context.store.scan_values::<Visitor>(1, scan).await.unwrap().len()
+    };
+
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    assert_eq!((found().await, indexed().await), (2, 0));
+
+    *fixture.node.cluster.version.lock() = VERSION_11;
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    assert_eq!((found().await, indexed().await), (2, 1_001));
 }

@@ -10,12 +10,13 @@ use proto_api::v1::{
     ConversationState, CustomerConversationSummary, GetTranscriptRequest, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, internal};
+use requests::errors::{field_invalid, internal, is_conversation_gone};
 use requests::validate;
 use serde_json::{Value, json};
+use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    DataSubject, Entity as _, PersonalData, Redaction, ServiceContext, Stored, Transaction,
-    locate_conversation,
+    Address, AddressHolder, AddressUse, DataSubject, Entity as _, GivenAddress, PersonalData,
+    Redaction, ServiceContext, Stored, Transaction, contended, locate_conversation,
 };
 
 use crate::stored::Visitor;
@@ -23,9 +24,16 @@ use crate::{Widgets, pre_chat, v1};
 
 const PAGE_URL_BYTES_MAX: usize = 1024;
 
+impl GivenAddress for Visitor {
+    fn given_addresses(&self) -> Vec<&str> {
+        vec![&self.email]
+    }
+}
+
 service_kit::entity!(|visitor| Visitor {
     kind: "visitor_details",
     id: visitor.conversation_id.clone(),
+    index_keys: visitor.address_keys(),
     expires_at_ms: visitor.expires_wall_ms,
 });
 
@@ -96,6 +104,35 @@ impl PersonalData for Widgets {
             exported.push((Visitor::KIND, visitor.to_json()?));
         }
         Ok(exported)
+    }
+
+    /// The pre-chat form proves nothing about its address.
+    async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        let mut holders = Vec::new();
+        for (_, found) in self.context.with_address::<Visitor>(address).await? {
+            let read = self.context.api.conversation_as_system(&found.value.conversation_id);
+            let identity = match read.await {
+                Ok(conversation) => Address::of(&conversation),
+                Err(refused) if is_conversation_gone(&refused) => continue,
+                Err(refused) => return Err(refused),
+            };
+            holders.push(AddressHolder { identity, usage: AddressUse::Unconfirmed });
+        }
+        Ok(holders)
+    }
+
+    async fn forget(&self, address: &str) -> Result<(), Refusal> {
+        for (cell, found) in self.context.with_address::<Visitor>(address).await? {
+            let mut writes = Transaction::default();
+            writes.update(&found, &Visitor { email: String::new(), ..found.value.clone() });
+            writes.use_reserve();
+            self.context.store.commit(cell, writes).await?.ok_or_else(contended)?;
+        }
+        Ok(())
+    }
+
+    async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        self.context.identify_addresses::<Visitor>(search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

@@ -61,36 +61,32 @@ impl ErasedIdentity {
 }
 
 impl ErasureJob {
+    pub(crate) fn new(
+        id: String,
+        identities: Vec<Address>,
+        principal: String,
+        context: &ServiceContext,
+    ) -> Self {
+        // A profile's own identities come first, so only further spellings can lack a key.
+        let indexed = identities.iter().take(records::limits::INDEX_KEYS_MAX);
+        Self {
+            id,
+            profile_id: String::new(),
+            identity_hashes: indexed.map(hash_of).collect(),
+            identities: identities.into_iter().map(ErasedIdentity::new).collect(),
+            principal,
+            created_wall_ms: context.now_ms(),
+            fence_id: context.env.random.uuid(),
+            awaited: Vec::new(),
+        }
+    }
+
     pub(crate) fn of_identity(
         identity: &Address,
         principal: String,
         context: &ServiceContext,
     ) -> Self {
-        Self {
-            id: hash_of(identity),
-            profile_id: String::new(),
-            identities: vec![ErasedIdentity::new(identity.clone())],
-            identity_hashes: vec![hash_of(identity)],
-            principal,
-            created_wall_ms: context.now_ms(),
-            fence_id: context.env.random.uuid(),
-        }
-    }
-
-    pub(crate) fn of_profile(
-        profile: &Profile,
-        principal: String,
-        context: &ServiceContext,
-    ) -> Self {
-        Self {
-            id: profile.id.clone(),
-            profile_id: profile.id.clone(),
-            identities: profile.identities().into_iter().map(ErasedIdentity::new).collect(),
-            identity_hashes: profile.identities().iter().map(hash_of).collect(),
-            principal,
-            created_wall_ms: context.now_ms(),
-            fence_id: context.env.random.uuid(),
-        }
+        Self::new(hash_of(identity), context.spellings(identity), principal, context)
     }
 }
 
@@ -121,7 +117,10 @@ impl Timer for Eraser {
         if !job.value.identities.is_empty() {
             fence.guard(Box::pin(service.run_pass(cell, &mut job))).await?;
         }
-        if !job.value.identities.is_empty() || !Box::pin(service.close_fences(&job.value)).await? {
+        let is_done = job.value.identities.is_empty()
+            && Box::pin(service.has_outlasted_awaited(&job.value)).await?
+            && Box::pin(service.close_fences(&job.value)).await?;
+        if !is_done {
             // The timer fires again.
             return Ok(());
         }
@@ -144,6 +143,18 @@ impl Service {
         while !matches!(self.context.store.get::<ErasureJob>(cell, id).await, Ok(None)) {
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns true if the other jobs of the same request have completed.
+    async fn has_outlasted_awaited(&self, job: &ErasureJob) -> Result<bool, Refusal> {
+        let store = &self.context.store;
+        // A cell that was abandoned has taken its job with it.
+        let awaited = job.awaited.iter().filter(|at| !self.context.cluster.is_abandoned(at.cell));
+        let reads = awaited.map(|at| store.get::<ErasureJob>(at.cell, &at.id));
+        // Two requests can wait for each other's jobs, so it is enough that such a job has erased all.
+        let only_waits =
+            |other: &ErasureJob| other.identities.is_empty() && !other.awaited.is_empty();
+        Ok(try_join_all(reads).await?.iter().flatten().all(|other| only_waits(&other.value)))
     }
 
     /// Closes the fences of a job that has dropped its identities, and of the other jobs that had one
@@ -271,9 +282,16 @@ impl Service {
     /// this node's replicas, so that only their writes add round trips.
     async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let services = self.personal_data();
+        let address = &self.address_in(&subject.identity);
         let mut erasures = Vec::new();
         for service in &services {
-            erasures.push(self.context.store.read_write_after_barriers(service.erase(subject)));
+            erasures.push(self.context.store.read_write_after_barriers(async move {
+                service.erase(subject).await?;
+                match address {
+                    Some(address) => service.forget(address).await,
+                    None => Ok(()),
+                }
+            }));
         }
         join_all(erasures).await.into_iter().collect()
     }
@@ -314,22 +332,23 @@ impl Service {
     /// Deletes the job's profile and what else points to its identities, and then drops those from
     /// the job.
     async fn erase_profiles(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
-        let profile_id = job.value.profile_id.clone();
-        let mut writes = Transaction::default();
-        if !profile_id.is_empty() {
-            if let Some(found) = self.read(&profile_id).await? {
-                self.delete_profile(&found.value).await?;
-            }
-            writes.event(Event {
-                kind: "customer.erased".to_owned(),
-                subject: profile_id,
-                principal: job.value.principal.clone(),
-                data: Vec::new(),
-            });
+        let profile_id = &job.value.profile_id;
+        if !profile_id.is_empty()
+            && let Some(found) = self.read(profile_id).await?
+        {
+            self.delete_profile(&found.value).await?;
         }
         for erased in &job.value.identities {
             self.unlink(&erased.identity()).await?;
         }
+
+        let mut writes = Transaction::default();
+        writes.event(Event {
+            kind: "customer.erased".to_owned(),
+            subject: job.value.id.clone(),
+            principal: job.value.principal.clone(),
+            data: Vec::new(),
+        });
         job.value.identities.clear();
         self.save_job(cell, job, writes).await
     }

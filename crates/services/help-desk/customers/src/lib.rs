@@ -11,7 +11,9 @@
 //! | `contacts` | Profiles that are created on first contact. |
 //! | `callers` | The profile that has a caller's number. |
 //! | `proof`, `codes`, `import` | The ways in which identities become verified. |
-//! | `history`, `privacy` | Conversations, export and the request to erase. |
+//! | `history` | A profile's conversations. |
+//! | `matches` | Everyone who has an address. |
+//! | `export`, `privacy` | The export, and the request to erase. |
 //! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
 //! | `repair` | Changes that a restore has kept only in one cell. |
 //! | `respell` | Stored identities that lack the form of their account. |
@@ -28,8 +30,10 @@ mod contacts;
 mod crm;
 mod directory;
 mod erasure;
+mod export;
 mod history;
 mod import;
+mod matches;
 mod merge;
 mod model;
 mod portable;
@@ -82,8 +86,10 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let handlers = [
         codes::declare,
         crm::declare,
+        export::declare,
         history::declare,
         import::declare,
+        matches::declare,
         merge::declare,
         privacy::declare,
         profiles::declare,

@@ -1,31 +1,36 @@
-//! The RPCs that export and erase everything that is stored about a customer. The erasure itself is
-//! in [`crate::erasure`].
+//! The request to erase a customer, and what it shares with [`crate::export`]: the customer that it
+//! names, and their conversations. The erasure itself is in [`crate::erasure`].
 //!
 //! A profile is optional: tickets and transcripts can outlive it, and a ticket does not create one.
+//!
+//! Each [match](crate::matches) gets a job of its own, in its own cell, so that no address leaves its
+//! residency. The job for the request is created last and waits for the others. A request that fails
+//! before that has not reported success, and its repeat finds what is left.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::{
     ConversationState, ConversationSummary, ErrorReason, ListConversationsRequest,
     ListConversationsResponse, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, field_invalid, outcome_unknown, refusal};
+use requests::customer_records::identity_id;
+use requests::errors::{RefusalExt as _, field_invalid, internal, outcome_unknown, refusal};
 use requests::limits;
-use serde_json::{Value, json};
 use service_kit::{
-    Address, DataSubject, PersonalData, Stored, Transaction, has_ended, invalid_page_token,
-    not_allowed, principal,
+    Address, DataSubject, PersonalData, Transaction, contact_address, has_ended, not_allowed,
+    principal,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::directory::{busy, within_lease};
 use crate::history::{PAGE, ended_request, open_request};
-use crate::model::{address_of, cell_of};
-use crate::stored::{ErasureJob, Profile};
+use crate::matches::{CONCURRENT_MATCHES, Match, Matches};
+use crate::model::{cell_of, hash_of};
+use crate::stored::{AwaitedJob, ErasureJob, Profile};
 use crate::{Service, v1};
 
 /// Starts the token of a further page of open conversations. A customer has one for each mail thread.
@@ -36,8 +41,7 @@ const FIRST_ENDED_PAGE: &str = "ended";
 const ERASURE_WAIT: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration::from_secs(8));
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::ExportCustomerRequest => export(service, request, call).await,
-    v1::EraseCustomerRequest => erase(service, request, call).await,
+    v1::EraseCustomerRequest => Box::pin(erase(service, request, call)).await,
 });
 
 /// Refuses a list that lacks some cells' conversations, or some that are being repaired.
@@ -51,15 +55,21 @@ pub(crate) fn require_complete(missing_cells: &[String], damaged: u32) -> Result
 }
 
 /// The customer that a request names.
-enum Target {
+pub(crate) enum Target {
     /// The ID of a profile.
     Profile(String),
-    /// An identity that has no profile.
-    Identity(Address),
+    /// An identity that has no profile, and the other spellings that the request can mean.
+    Identity(Address, Vec<Address>),
+    /// An email address or a phone number, on every account.
+    Address(String),
 }
 
 impl Service {
-    async fn target(&self, id: &str, key: Option<&v1::IdentityKey>) -> Result<Target, Refusal> {
+    pub(crate) async fn target(
+        &self,
+        id: &str,
+        key: Option<&v1::IdentityKey>,
+    ) -> Result<Target, Refusal> {
         if id.is_empty() == key.is_none() {
             let problem = "or identity is required; set only one of them";
             return Err(field_invalid("customer_id", problem));
@@ -67,12 +77,20 @@ impl Service {
         if key.is_none() {
             return Ok(Target::Profile(id.to_owned()));
         }
-        let identity = address_of(key)?;
-        // The audit log names a customer only by the request's `customer_id`.
-        if self.lookup(&identity).await?.profile.is_some() {
-            return Err(field_invalid("identity", "has a profile; set customer_id instead"));
+        if let Some(key) = key.filter(|key| key.account.is_empty()) {
+            let problem =
+                "must be an email address or a number like +4930123456, or have an account";
+            let address = contact_address(&key.address);
+            return address.map(Target::Address).ok_or_else(|| field_invalid("identity", problem));
         }
-        Ok(Target::Identity(identity))
+        let mut spellings = self.spellings_of(key).await?;
+        for spelling in &spellings {
+            // The audit log names a customer only by the request's `customer_id`.
+            if self.lookup(spelling).await?.profile.is_some() {
+                return Err(field_invalid("identity", "has a profile; set customer_id instead"));
+            }
+        }
+        Ok(Target::Identity(spellings.remove(0), spellings))
     }
 
     pub(crate) fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
@@ -113,7 +131,7 @@ impl Service {
 
     /// Returns a page of an identity's conversations, and the next page's token. The open ones come
     /// first.
-    async fn list_page(
+    pub(crate) async fn list_page(
         &self,
         identity: &Address,
         token: &str,
@@ -167,60 +185,22 @@ impl Service {
         }
     }
 
-    /// Returns the records of the merged profiles and of the other services, by kind.
-    async fn other_records(&self, profile: &Profile) -> Result<String, Refusal> {
-        let mut records: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
-        for merged in &profile.merged {
-            let found = self.read(&merged.id).await?;
-            let details = found.map(|found| found.value.details()).unwrap_or_default();
-            records.entry("merged_profile").or_default().push(json!({
-                "customerId": merged.id, "name": details.name, "language": details.language,
-                "region": details.region, "timeZone": details.time_zone, "level": details.level,
-                "tags": details.tags, "fields": details.fields, "externalId": details.external_id,
-            }));
+    /// Returns the identities that the matches' profiles have without proof, apart from those whose
+    /// address the request covers anyway.
+    pub(crate) fn claims_in(&self, matches: &Matches) -> Vec<Address> {
+        let mut claims = Vec::new();
+        for profile in matches.all.iter().filter_map(|found| found.profile.as_ref()) {
+            let identities = profile.value.identities().into_iter();
+            claims.extend(identities.filter(|identity| profile.value.only_claims(identity)));
         }
-        let mut exports = Vec::new();
-        for identity in profile.identities() {
-            exports.push(async move {
-                let (subject, _) = self.subject(identity).await?;
-                self.export_from_services(&subject).await
-            });
-        }
-        for (kind, value) in try_join_all(exports).await?.into_iter().flatten() {
-            records.entry(kind).or_default().push(value);
-        }
-        Ok(json!(records).to_string())
-    }
-
-    /// Asks all services at once. Their reads of one subject share a barrier for each cell.
-    async fn export_from_services(
-        &self,
-        subject: &DataSubject,
-    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let services = self.personal_data();
-        let mut exports = Vec::new();
-        for service in &services {
-            exports.push(service.export(subject));
-        }
-        let found = self.context.store.read_after_barriers(try_join_all(exports)).await?;
-        Ok(found.into_iter().flatten().collect())
-    }
-
-    /// Returns true if an export of the identity would contain a conversation or a record.
-    async fn has_data(&self, identity: Address) -> Result<bool, Refusal> {
-        let (subject, _) = self.subject(identity).await?;
-        if !subject.conversation_ids.is_empty() {
-            return Ok(true);
-        }
-        Ok(!self.export_from_services(&subject).await?.is_empty())
+        let is_followed = |address: String| matches.addresses.contains(&address);
+        claims.retain(|identity| !self.address_in(identity).is_some_and(is_followed));
+        claims
     }
 
     /// Refuses to erase a profile that only claims an identity from which a person has written.
-    async fn check_claims_unused(&self, profile: &Profile) -> Result<(), Refusal> {
-        for identity in profile.identities() {
-            if !profile.only_claims(&identity) {
-                continue;
-            }
+    async fn check_claims_unused(&self, matches: &Matches) -> Result<(), Refusal> {
+        for identity in self.claims_in(matches).iter().flat_map(|own| self.context.spellings(own)) {
             let (conversations, next) = self.list_page(&identity, "", 0).await?;
             // A mail whose sender is not proven leaves its conversation outbound.
             let is_written = |conversation: &ConversationSummary| {
@@ -237,8 +217,144 @@ impl Service {
         Ok(())
     }
 
+    /// Returns where the job for a request is. A repeat of the request gets the same answer.
+    async fn job_for(
+        &self,
+        target: &Target,
+        request_id: &str,
+        call: &ForwardCall,
+    ) -> Result<AwaitedJob, Refusal> {
+        match target {
+            Target::Profile(id) => {
+                // A profile that no longer exists may still have the receipt of this request.
+                let id = self.resolve(id).await?.map_or_else(|| id.clone(), |found| found.value.id);
+                let cell = cell_of(&id)?;
+                if !self.context.store.cells().contains(&cell) {
+                    self.visible(&id, call).await?;
+                }
+                Ok(AwaitedJob { cell, id })
+            }
+            Target::Identity(identity, _) => {
+                let home = self.erasure_cell(identity)?;
+                let cell = self.context.cell_for_request(call, request_id, &identity.account, home);
+                Ok(AwaitedJob { cell: cell.await?, id: hash_of(identity) })
+            }
+            Target::Address(address) => {
+                let cell = self.context.cluster.first_cell();
+                let cell = cell.ok_or_else(|| internal("the cluster has no cell"))?;
+                Ok(AwaitedJob { cell, id: identity_id("", address) })
+            }
+        }
+    }
+
+    /// Returns the writes that create the job at `at` for a match, or for no one, unless it exists.
+    /// In both cases, it then waits for `awaited`.
+    async fn job_writes(
+        &self,
+        at: &AwaitedJob,
+        found: Option<&Match>,
+        awaited: Vec<AwaitedJob>,
+        call: &ForwardCall,
+    ) -> Result<Transaction, Refusal> {
+        let mut writes = Transaction::default();
+        writes.use_reserve();
+        if let Some(running) = self.context.store.get::<ErasureJob>(at.cell, &at.id).await? {
+            let mut job = running.value.clone();
+            job.awaited
+                .extend(awaited.into_iter().filter(|new| !running.value.awaited.contains(new)));
+            if job != running.value {
+                writes.update(&running, &job);
+            }
+            return Ok(writes);
+        }
+
+        let identities = found.map(|found| self.spellings_in(found)).unwrap_or_default();
+        let requested_by = principal(call)?.label();
+        let mut job = ErasureJob::new(at.id.clone(), identities, requested_by, &self.context);
+        job.awaited = awaited;
+        if let Some(read) = found.and_then(|found| found.profile.as_ref()) {
+            // After a merge or an edit in the meantime, the job would have the wrong identities.
+            let current = self.read(&at.id).await?.filter(|current| {
+                current.value.id == read.value.id && current.value.revision == read.value.revision
+            });
+            let current = current.ok_or_else(busy)?;
+            self.check_unlocked(&current.value)?;
+            // The lock keeps the identities as they are until the erasure deletes the profile.
+            let locked = Profile {
+                merged_into: String::new(),
+                locked_until_wall_ms: u64::MAX,
+                ..current.value.clone()
+            };
+            writes.update(&current, &locked);
+            job.profile_id.clone_from(&at.id);
+        }
+        writes.create(&job);
+        Ok(writes)
+    }
+
+    /// Starts the job of a match that the request does not name. It commits with an audit entry, like
+    /// the request's own.
+    async fn start_job(
+        &self,
+        found: &Match,
+        request_id: &str,
+        call: &ForwardCall,
+    ) -> Result<AwaitedJob, Refusal> {
+        let at = match &found.profile {
+            Some(read) => AwaitedJob { cell: cell_of(&read.value.id)?, id: read.value.id.clone() },
+            None => AwaitedJob { cell: self.erasure_cell(&found.found_as)?, id: found.id() },
+        };
+        let rule =
+            || async { Ok((self.job_writes(&at, Some(found), Vec::new(), call).await?, ())) };
+        let part_id = identity_id(request_id, &at.id);
+        self.context.store.write(call, at.cell, &part_id, rule).await?;
+        Ok(at)
+    }
+
+    /// Starts the jobs of the other matches, and returns the writes that create the request's own.
+    async fn decide_erasure(
+        &self,
+        target: &Target,
+        at: &AwaitedJob,
+        request: &v1::EraseCustomerRequest,
+        call: &ForwardCall,
+    ) -> Result<(Transaction, v1::EraseCustomerResponse), Refusal> {
+        let matches = self.chosen_matches(target, &request.match_ids, call).await?;
+        self.check_claims_unused(&matches).await?;
+        let listed = matches.all.iter().filter(|found| found.is_listed);
+        let count = |found: &Match| {
+            found.profile.as_ref().map_or(1, |read| read.value.current_members().count())
+        };
+        let mut identities = listed.map(count).sum::<usize>() as u32;
+        if let Target::Identity(identity, _) = target {
+            let spellings = self.context.spellings(identity).into_iter();
+            let has_data = try_join_all(spellings.map(|spelling| self.has_data(spelling))).await?;
+            identities -= u32::from(!has_data.contains(&true));
+        }
+
+        let mut all = matches.all.iter();
+        let named = if matches!(target, Target::Address(_)) { None } else { all.next() };
+        // A job removes its addresses from the visitors, whom a repeat would then no longer find.
+        let has_address = |found: &&Match| {
+            found.identities().iter().any(|identity| self.address_in(identity).is_some())
+        };
+        let (later, first): (Vec<&Match>, Vec<&Match>) = all.partition(has_address);
+        let mut awaited = Vec::new();
+        for wave in [first, later] {
+            let mut starts = Vec::new();
+            for found in wave {
+                starts.push(self.start_job(found, &request.request_id, call));
+            }
+            let started = stream::iter(starts).buffered(CONCURRENT_MATCHES);
+            awaited.extend(started.try_collect::<Vec<_>>().await?);
+        }
+
+        let writes = self.job_writes(at, named, awaited, call).await?;
+        Ok((writes, v1::EraseCustomerResponse { identities }))
+    }
+
     /// Waits for an erasure that a client has asked for.
-    async fn await_erasure(&self, cell: u32, id: &str) -> Result<(), Refusal> {
+    async fn await_erasure(&self, job: &AwaitedJob, deadline: Instant) -> Result<(), Refusal> {
         let unfinished = |_| Refusal {
             message:
                 "the erasure has begun but is not complete, because sites are distant or a cell \
@@ -246,56 +362,8 @@ impl Service {
                     .to_owned(),
             ..outcome_unknown().with("cause", "erasureRunning")
         };
-        timeout(ERASURE_WAIT, self.until_erased(cell, id)).await.map_err(unfinished)
+        timeout_at(deadline, self.until_erased(job.cell, &job.id)).await.map_err(unfinished)
     }
-}
-
-async fn export(
-    service: &Service,
-    request: &v1::ExportCustomerRequest,
-    call: &ForwardCall,
-) -> Result<v1::ExportCustomerResponse, Refusal> {
-    let profile = match service.target(&request.customer_id, request.identity.as_ref()).await? {
-        Target::Profile(id) => service.visible(&id, call).await?.value,
-        Target::Identity(identity) => {
-            let mut unsaved = Profile::default();
-            unsaved.add(&identity)?;
-            unsaved
-        }
-    };
-    // A customer who merely claimed an address must not receive its owner's conversations.
-    if let Some(claimed) = (profile.members.iter()).find(|member| !profile.is_established(member)) {
-        return Err(not_allowed(format!(
-            "the identity on {} may be another person's; verify or remove it before the export",
-            claimed.account
-        )));
-    }
-    // The token is the number of an identity, and the archive's token for that identity.
-    let (number, token) = match request.page_token.as_str() {
-        "" => ("0", ""),
-        token => token.split_once(':').unwrap_or_default(),
-    };
-    let number: usize = number.parse().map_err(|_| invalid_page_token())?;
-    let identity = profile.members.get(number).ok_or_else(invalid_page_token)?.identity();
-    let (conversations, next) = service.list_page(&identity, token, request.page_size).await?;
-    let next_page_token = if !next.is_empty() {
-        format!("{number}:{next}")
-    } else if number + 1 < profile.members.len() {
-        format!("{}:", number + 1)
-    } else {
-        String::new()
-    };
-    let records_json = if request.page_token.is_empty() {
-        service.other_records(&profile).await?
-    } else {
-        String::new()
-    };
-    Ok(v1::ExportCustomerResponse {
-        customer: (!profile.id.is_empty()).then(|| profile.to_api()),
-        conversations,
-        next_page_token,
-        records_json,
-    })
 }
 
 async fn erase(
@@ -303,74 +371,12 @@ async fn erase(
     request: &v1::EraseCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
-    let request_id = request.request_id.as_str();
-    match service.target(&request.customer_id, request.identity.as_ref()).await? {
-        Target::Profile(id) => erase_profile(service, &id, request_id, call).await,
-        Target::Identity(identity) => {
-            erase_without_profile(service, &identity, request_id, call).await
-        }
-    }
-}
-
-async fn erase_without_profile(
-    service: &Service,
-    identity: &Address,
-    request_id: &str,
-    call: &ForwardCall,
-) -> Result<v1::EraseCustomerResponse, Refusal> {
-    let store = &service.context.store;
-    let home = service.erasure_cell(identity)?;
-    let cell = service.context.cell_for_request(call, request_id, &identity.account, home).await?;
-    let job = ErasureJob::of_identity(identity, principal(call)?.label(), &service.context);
-    let rule = || async {
-        let mut writes = Transaction::default();
-        writes.use_reserve();
-        if store.get::<ErasureJob>(cell, &job.id).await?.is_some() {
-            return Ok((writes, v1::EraseCustomerResponse { identities: 1 }));
-        }
-        writes.create(&job);
-        let identities = u32::from(service.has_data(identity.clone()).await?);
-        Ok((writes, v1::EraseCustomerResponse { identities }))
-    };
-    let response = within_lease(store.write(call, cell, request_id, rule)).await?;
-    service.await_erasure(cell, &job.id).await?;
-    Ok(response)
-}
-
-async fn erase_profile(
-    service: &Service,
-    id: &str,
-    request_id: &str,
-    call: &ForwardCall,
-) -> Result<v1::EraseCustomerResponse, Refusal> {
-    let target = service.resolve(id).await?;
-    let target = &target.map_or_else(|| id.to_owned(), |found| found.value.id);
-    let rule = |found: Stored<Profile>| async move {
-        let profile = &found.value;
-        // After a merge in the meantime, this call would wait for the wrong job.
-        if profile.id != *target {
-            return Err(busy());
-        }
-        let running = service.context.store.get::<ErasureJob>(cell_of(&profile.id)?, &profile.id);
-        let mut writes = Transaction::default();
-        if running.await?.is_none() {
-            service.check_unlocked(profile)?;
-            Box::pin(service.check_claims_unused(profile)).await?;
-            // The lock keeps the identities as they are until the erasure deletes the profile.
-            let locked = Profile {
-                merged_into: String::new(),
-                locked_until_wall_ms: u64::MAX,
-                ..profile.clone()
-            };
-            let requested_by = principal(call)?.label();
-            writes.update(&found, &locked);
-            writes.create(&ErasureJob::of_profile(profile, requested_by, &service.context));
-        }
-        writes.use_reserve();
-        let identities = profile.members.len() as u32;
-        Ok((writes, v1::EraseCustomerResponse { identities }))
-    };
-    let response = service.change(call, id, request_id, rule).await?;
-    service.await_erasure(cell_of(target)?, target).await?;
+    let target = service.target(&request.customer_id, request.identity.as_ref()).await?;
+    let at = service.job_for(&target, &request.request_id, call).await?;
+    let rule = || Box::pin(service.decide_erasure(&target, &at, request, call));
+    let write = service.context.store.write(call, at.cell, &request.request_id, rule);
+    let started = Instant::now();
+    let response = within_lease(write).await?;
+    service.await_erasure(&at, started + ERASURE_WAIT).await?;
     Ok(response)
 }

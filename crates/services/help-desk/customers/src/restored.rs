@@ -97,10 +97,15 @@ impl Service {
 
     /// Returns true if an identity has a conversation that its erasure must not reach.
     async fn has_returned(&self, identity: &Address, erased_wall_ms: u64) -> Result<bool, Refusal> {
-        let open = self.unended(identity).await?;
-        let (_, ended_ms) = self.subject(identity.clone()).await?;
-        let latest_ms = open.iter().map(|found| found.opened_wall_ms).fold(ended_ms, u64::max);
-        Ok(latest_ms > erased_wall_ms)
+        for spelling in self.context.spellings(identity) {
+            let open = self.unended(&spelling).await?;
+            let (_, ended_ms) = self.subject(spelling).await?;
+            let latest_ms = open.iter().map(|found| found.opened_wall_ms).fold(ended_ms, u64::max);
+            if latest_ms > erased_wall_ms {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Erases the identities of both lists. Returns the hashes of those that have no data here.

@@ -8,14 +8,17 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use proto_api::v1::Refusal;
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::limits::INDEX_KEYS_MAX;
 use records::{Query, Record};
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
 use requests::normalize;
-use service_kit::{Cursors, Entity as _, Order, Returned, Scan, Stored, principal};
+use service_kit::{
+    CELL_WAIT, Cursors, Entity as _, Order, Returned, Scan, Stored, contact_address, group_name,
+    principal,
+};
 use text::{is_east_asian, simplified, unaccented};
 use tokio::time::timeout;
 
@@ -196,6 +199,21 @@ impl Service {
         Ok(page.rows)
     }
 
+    /// Returns those who have the address that a query is, or `None` if a cell does not tell in time.
+    async fn by_address(
+        &self,
+        request: &v1::SearchCustomersRequest,
+        caller: &Principal,
+    ) -> Option<Vec<v1::CustomerMatch>> {
+        // A search for a profile needs no `+` either.
+        let query = request.query.as_str();
+        let address = contact_address(query).or_else(|| contact_address(&format!("+{query}")));
+        let Some(address) = address.filter(|_| request.page_token.is_empty()) else {
+            return Some(Vec::new());
+        };
+        timeout(CELL_WAIT, Box::pin(self.search_address(caller, &address))).await.ok()?.ok()
+    }
+
     /// Finds profiles by words. The page token has the cursor of each cell with more results.
     async fn matching(
         &self,
@@ -272,7 +290,20 @@ async fn search(
         "" if is_lookup => service.with_ids(&request.customer_ids).await?,
         "" if request.recent_first => service.recent(request, &mut response).await?,
         "" => service.all(request, &mut response).await?,
-        query => service.matching(query, request, &mut response).await?,
+        query => {
+            let by_words = service.matching(query, request, &mut response);
+            let (by_words, by_address) =
+                futures::join!(by_words, service.by_address(request, caller));
+            match by_address {
+                Some(matches) => response.address_matches = matches,
+                None if response.missing_cells.is_empty() => {
+                    let cells = service.context.store.cells().into_iter();
+                    response.missing_cells = cells.map(group_name).collect();
+                }
+                None => {}
+            }
+            by_words?
+        }
     };
     let mut resolving = Vec::new();
     for profile in found {
@@ -300,6 +331,8 @@ async fn search(
         });
     }
     response.customers.extend(join_all(checks).await.into_iter().flatten());
+    let listed = BTreeSet::from_iter(response.customers.iter().map(|found| &found.customer_id));
+    response.address_matches.retain(|found| !listed.contains(&found.customer_id));
     Ok(response)
 }
 

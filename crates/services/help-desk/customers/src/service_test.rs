@@ -400,6 +400,7 @@ async fn late_retries_send_no_second_code_and_bring_no_erased_customer_back() {
             customer_id: fixture.id_of(erased).await,
             reason: "request 7".to_owned(),
             identity: None,
+            match_ids: Vec::new(),
         };
         fixture.call(erase).await.unwrap();
     }
@@ -485,6 +486,7 @@ async fn person_who_writes_from_a_claimed_identity_gets_their_own_profile_and_is
         customer_id: eve.clone(),
         reason: "request 8".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     assert_eq!(fixture.call(erase()).await.unwrap_err().reason(), ErrorReason::NotAllowed);
     let ann = fixture.id_of("c1-2").await;
@@ -795,6 +797,7 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
         customer_id,
         reason: "request 7".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     fixture.memory.groups[2].set_quorum(false);
     assert!(fixture.call(erase.clone()).await.is_err());
@@ -825,6 +828,7 @@ async fn erasure_that_failed_halfway_resumes_by_itself_and_keeps_no_identity() {
         customer_id: customer_id.clone(),
         reason: "request 12".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     // Only the request for the purge needs the control group.
     fixture.memory.groups[0].set_quorum(false);
@@ -867,6 +871,7 @@ async fn only_an_identity_without_a_profile_is_exported_and_erased_by_itself() {
         customer_id: String::new(),
         reason: "request 9".to_owned(),
         identity: key(text),
+        match_ids: Vec::new(),
     };
     assert_eq!(fixture.call(export(MAIL)).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
     assert_eq!(fixture.call(erase(MAIL)).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
@@ -886,6 +891,7 @@ async fn erasure_of_an_unknown_identity_reports_that_nothing_was_found() {
         customer_id: String::new(),
         reason: "request 10".to_owned(),
         identity: key("web-us:misspelled"),
+        match_ids: Vec::new(),
     };
     assert_eq!(fixture.call(erase).await.unwrap().identities, 0);
 }
@@ -928,6 +934,7 @@ async fn data_that_is_stored_during_an_erasure_is_erased() {
         customer_id: fixture.id_of("c1-3").await,
         reason: "request 8".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     fixture.call(erase).await.unwrap();
     assert!(!*translator.has_data.lock());
@@ -959,6 +966,7 @@ async fn every_open_thread_is_exported_and_ended_even_one_that_opens_during_the_
         customer_id: String::new(),
         reason: "request 11".to_owned(),
         identity,
+        match_ids: Vec::new(),
     };
     fixture.call(erase).await.unwrap();
     assert!(fixture.open.lock().is_empty());

@@ -70,6 +70,10 @@ impl PersonalData for DeskData {
         Ok(exported)
     }
 
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[Annotations::KIND, Grant::KIND]
+    }
+
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let mut by_cell: BTreeMap<u32, Transaction> = BTreeMap::new();
         for found in self.read(subject).await? {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use service_kit::block_list::without_alias;
-use service_kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, Order, Scan};
+use service_kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, GivenAddress, Order, Scan};
 
 use crate::model;
 use crate::stored::{
@@ -184,8 +184,9 @@ fn dimension_keys(record: &TicketRecord) -> Vec<String> {
     let mut dimensions = vec![Dimension::All, Dimension::Oldest];
     dimensions.extend(applicable.map(|(_, dimension)| dimension));
     dimensions.extend(ticket.tags.iter().map(|tag| Dimension::Tag(tag)));
-    let rare_keys = usize::from(ticket.spam) + usize::from(!ticket.external_id.is_empty());
-    let taken = dimensions.len() + rare_keys;
+    let rare_keys =
+        [ticket.spam, !ticket.external_id.is_empty(), !record.address_keys().is_empty()];
+    let taken = dimensions.len() + rare_keys.into_iter().filter(|has_key| *has_key).count();
     let room = DIMENSION_KEYS_MAX.saturating_sub(taken).min(INVOLVED_KEYS_MAX);
     let others = record.involved.iter().rev().filter(|user| {
         // The assignee has a key already.
@@ -384,6 +385,12 @@ impl TicketRecord {
     }
 }
 
+impl GivenAddress for TicketRecord {
+    fn given_addresses(&self) -> Vec<&str> {
+        vec![&self.ticket().reply_email]
+    }
+}
+
 service_kit::entity!(|record| TicketRecord {
     kind: "ticket",
     id: record.ticket().ticket_id.clone(),
@@ -397,6 +404,7 @@ service_kit::entity!(|record| TicketRecord {
         let external_id = &record.ticket().external_id;
         keys.extend((!external_id.is_empty()).then(|| external_key(external_id)));
         keys.push(service_kit::REVISION_INDEX.to_owned());
+        keys.extend(record.address_keys());
         keys
     },
     unique_keys: Vec::from_iter((!record.cause.is_empty()).then(|| record.cause.clone())),
@@ -629,9 +637,17 @@ impl ReplyAddress {
     }
 }
 
+impl GivenAddress for ReplyAddress {
+    fn given_addresses(&self) -> Vec<&str> {
+        let others = self.others.iter().map(|other| other.address.as_str());
+        others.chain([self.address()]).collect()
+    }
+}
+
 service_kit::entity!(|record| ReplyAddress {
     kind: "ticket_reply_address",
     id: customer_key(&record.identity()),
+    index_keys: record.address_keys(),
     expires_at_ms: match record.last_link_expiry_ms() {
         Some(expires_wall_ms) => expires_wall_ms,
         None => DataClass::Tickets.expiry(record.used_wall_ms),

@@ -297,4 +297,12 @@ impl CustomerRequests for Service {
         }
         Ok(())
     }
+
+    async fn tickets_of(
+        &self,
+        identity: &Address,
+        limit: usize,
+    ) -> Result<Vec<service_kit::ListedTicket>, Refusal> {
+        self.list_tickets_of(identity, limit).await
+    }
 }

@@ -30,6 +30,8 @@
 //!   `followers` notifies the other staff who want to know.
 //! - Moving: `import` writes another help desk's history, without an edit. `export` reads it.
 //! - Abuse: `spam` marks tickets, `blocks` is the block list, and `sweep` cleans up after a change.
+//! - Privacy: `personal_export` exports a customer's tickets, and `holders` finds an address in those
+//!   of others. `lifecycle` erases both.
 //! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
 //!   cells or services).
 
@@ -82,6 +84,9 @@ mod follow;
 mod followers;
 #[cfg(test)]
 mod followers_test;
+mod holders;
+#[cfg(test)]
+mod holders_test;
 mod import;
 #[cfg(test)]
 mod import_test;
@@ -116,6 +121,7 @@ mod own_acts_test;
 mod owner;
 #[cfg(test)]
 mod owner_test;
+mod personal_export;
 mod phone;
 #[cfg(test)]
 mod phone_test;
@@ -230,6 +236,8 @@ pub fn register(
         [channels, customers, files, kept_files, search]
     );
     context.outlives_former_period::<stored::DraftRecord>(|_| {});
+    context.index_addresses::<stored::TicketRecord>();
+    context.index_addresses::<stored::ReplyAddress>();
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Service::new(context, staff));

@@ -1,5 +1,5 @@
 //! A ticket's timer, which takes SLA steps, runs time rules, ends a snooze and deletes it, and
-//! its export and erasure.
+//! its erasure.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -8,24 +8,24 @@ use mutants::mutant;
 use proto_api::v1::Refusal;
 use records::Record;
 use requests::errors::is_permanent;
-use serde_json::{Value, json};
+use serde_json::Value;
 use service_kit::erasures::IdentitySearch;
+use service_kit::mail_fields::is_address;
 use service_kit::{
-    Address, DataSubject, Entity, Order, PersonalData, Redaction, Scan, Stored, Timer, Transaction,
-    contended, retry_on_conflict,
+    Address, AddressHolder, DataSubject, Entity, Order, PersonalData, Redaction, Scan, Stored,
+    Timer, Transaction, contended, retry_on_conflict,
 };
 use ticket_records::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
 };
-use ticket_records::model::label;
 
 use crate::edit::{Actor, Edit};
+use crate::personal_export::{INTERNAL_ENTRY, INTERNAL_TICKET};
 use crate::sla::plan_import;
 use crate::stored::{
     DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
     Notification, Payouts, ReplyAddress, TicketRecord,
 };
-use crate::v1::Mailbox;
 use crate::{Service, Shared, event_facts};
 
 /// The number of envelopes or copied entries that one transaction erases.
@@ -88,17 +88,17 @@ impl Timer for Lifecycle {
     }
 }
 
-fn tickets_of(subject: &DataSubject) -> Scan {
-    let prefix = Dimension::Customer(&customer_key(&subject.identity)).prefix();
+pub(crate) fn tickets_of(identity: &Address) -> Scan {
+    let prefix = Dimension::Customer(&customer_key(identity)).prefix();
     Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix)
 }
 
-fn envelopes_of(subject: &DataSubject) -> Scan {
+pub(crate) fn envelopes_of(subject: &DataSubject) -> Scan {
     Scan::prefix(EnvelopeRecord::KIND, Order::Id, &envelope_id(&subject.identity, ""))
 }
 
 /// Selects the entries that merges have copied into the tickets of other identities.
-fn copies_of(subject: &DataSubject) -> Scan {
+pub(crate) fn copies_of(subject: &DataSubject) -> Scan {
     Scan::index_key(EntryRecord::KIND, &owner_key(&subject.identity))
 }
 
@@ -224,7 +224,7 @@ impl Service {
 
     /// Returns the mails that a person has written in a cell's tickets of other customers. Such an
     /// answer finds its ticket through any mailbox.
-    async fn participant_mails(
+    pub(crate) async fn participant_mails(
         &self,
         cell: u32,
         subject: &DataSubject,
@@ -259,8 +259,7 @@ impl Service {
         let store = &self.context.store;
         let address = person.customer.as_str();
         let mut ticket_ids = BTreeSet::from_iter(mails.iter().map(|mail| mail.ticket_id.clone()));
-        let channel = self.context.links.channels.get()?.info(&person.account);
-        if channel.is_some_and(|channel| channel.is_email) {
+        if is_address(address) {
             let scan = Scan::index_key(EntryRecord::KIND, &recipient_key(address));
             let received = store.scan_values::<EntryRecord>(cell, scan).await?;
             ticket_ids.extend(received.into_iter().map(|content| content.ticket_id));
@@ -356,85 +355,25 @@ impl Service {
     }
 }
 
-fn entry_json(content: &EntryRecord) -> Value {
-    let entry = content.entry();
-    let changes = entry.changes.iter().map(|change| [&change.field, &change.from, &change.to]);
-    let addresses = |all: &[Mailbox]| -> Vec<String> {
-        all.iter().map(|mailbox| mailbox.address.clone()).collect()
-    };
-    let mail = entry.mail.as_ref().map(|mail| {
-        json!({
-            "subject": mail.subject, "from": addresses(mail.from.as_slice()),
-            "to": addresses(&mail.to), "cc": addresses(&mail.cc),
-        })
-    });
-    json!({
-        "wallMs": entry.wall_ms, "kind": entry.kind().as_str_name(), "public": entry.public,
-        "author": label(entry.actor_kind().as_str_name()), "text": entry.text, "mail": mail,
-        "changes": Vec::from_iter(changes),
-        "attachments": Vec::from_iter(entry.attachments.iter().map(|file| &file.name)),
-    })
-}
-
-fn to_json(record: &TicketRecord, entries: &[EntryRecord]) -> Value {
-    let ticket = record.ticket();
-    // The entries of other identities are exported with those.
-    let entries = entries.iter().filter(|content| content.owner.is_none()).map(entry_json);
-    let compensations = ticket.compensations.iter().map(|compensation| {
-        let state = label(compensation.state().as_str_name());
-        json!({ "amountMinor": compensation.amount_minor, "currency": compensation.currency, "state": state })
-    });
-    json!({
-        "ticketId": ticket.ticket_id, "subject": ticket.subject, "customerName": ticket.customer_name,
-        "customerLevel": ticket.customer_level, "language": ticket.language, "type": ticket.r#type,
-        "status": label(ticket.status().as_str_name()), "tags": ticket.tags, "fields": ticket.fields,
-        "conversationIds": ticket.conversation_ids, "createdWallMs": ticket.created_wall_ms,
-        "customerTags": ticket.customer_tags, "externalId": ticket.external_id,
-        "replyEmail": ticket.reply_email, "participants": record.mail().participants,
-        "compensations": Vec::from_iter(compensations), "timeline": Vec::from_iter(entries),
-    })
-}
-
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let mut exported = Vec::new();
-        let store = &self.context.store;
-        for (cell, record) in store.scan_cells::<TicketRecord>(tickets_of(subject)).await? {
-            let scan = parts::<EntryRecord>(&record.id());
-            let entries = store.scan_values::<EntryRecord>(cell, scan).await?;
-            exported.push((TicketRecord::KIND, to_json(&record, &entries)));
-        }
-        for (_, content) in store.scan_cells::<EntryRecord>(copies_of(subject)).await? {
-            exported.push((EntryRecord::KIND, entry_json(&content)));
-        }
-        for (_, envelope) in store.scan_cells::<EnvelopeRecord>(envelopes_of(subject)).await? {
-            exported
-                .push((EnvelopeRecord::KIND, entry_json(&envelope.content.unwrap_or_default())));
-        }
-        for block in self.blocks_of(&subject.identity).await? {
-            let times = json!({
-                "createdWallMs": block.created_wall_ms,
-                "expiresWallMs": block.expires_wall_ms,
-            });
-            exported.push((service_kit::block_list::BLOCK_KIND, times));
-        }
-        let key = customer_key(&subject.identity);
-        for cell in store.cells() {
-            for mail in self.participant_mails(cell, subject).await? {
-                exported.push((EntryRecord::KIND, entry_json(&mail)));
-            }
-            if let Some(Stored { value, .. }) = store.get::<ReplyAddress>(cell, &key).await? {
-                let address = json!({ "address": value.address, "confirmed": value.is_confirmed });
-                exported.extend(value.address.is_some().then_some((ReplyAddress::KIND, address)));
-                for other in value.others {
-                    let address =
-                        json!({ "address": other.address, "confirmed": other.is_confirmed });
-                    exported.push((ReplyAddress::KIND, address));
-                }
-            }
-        }
-        Ok(exported)
+        self.export_personal_data(subject).await
+    }
+
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[INTERNAL_TICKET, INTERNAL_ENTRY]
+    }
+
+    async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        let (visitors, correspondents) =
+            futures::try_join!(self.visitors_with(address), self.correspondents_of(address))?;
+        Ok([visitors, correspondents].concat())
+    }
+
+    /// [`Self::erase`] removes a participant's address, together with their mails.
+    async fn forget(&self, address: &str) -> Result<(), Refusal> {
+        self.forget_reply_address(address).await
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
@@ -447,13 +386,15 @@ impl PersonalData for Service {
             };
             Vec::from_iter(others.chain([&ticket.customer]).map(on_account))
         };
-        search.scan::<TicketRecord>(&self.context.store, identities).await
+        search.scan::<TicketRecord>(&self.context.store, identities).await?;
+        self.context.identify_addresses::<TicketRecord>(search).await?;
+        self.context.identify_addresses::<ReplyAddress>(search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
         let key = customer_key(&subject.identity);
-        let first = Scan { limit: 1, ..tickets_of(subject) };
+        let first = Scan { limit: 1, ..tickets_of(&subject.identity) };
         for cell in store.cells() {
             self.erase_envelopes(cell, subject).await?;
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {

@@ -643,7 +643,9 @@ async fn retention_and_erasure_leave_nothing_behind() {
         .await;
     fixture.pass(0).await;
     let subject = DataSubject { identity: address("mail-us", "ann"), conversation_ids: Vec::new() };
-    assert!(fixture.service.export(&subject).await.unwrap()[0].1.to_string().contains("diary"));
+    let mut exported = fixture.service.export(&subject).await.unwrap();
+    exported.retain(|(_, value)| value.to_string().contains("diary"));
+    assert_eq!(Vec::from_iter(exported.into_iter().map(|(kind, _)| kind)), ["internal_entry"]);
     fixture.service.erase(&subject).await.unwrap();
     assert_eq!(left(), [0; 4]);
 }

@@ -278,6 +278,11 @@ impl PersonalData for Assist {
         Ok(pages.into_iter().flatten().map(export).collect())
     }
 
+    /// A translation can be of another person's mail.
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[Translation::KIND]
+    }
+
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for page in self.pages_of(subject).await? {
             let mut writes = Transaction::default();

@@ -37,6 +37,10 @@ impl PersonalData for Reviews {
         Ok(found.into_iter().filter_map(|(_, stored)| stored.review).map(exported).collect())
     }
 
+    fn internal_kinds(&self) -> &'static [&'static str] {
+        &[StoredReview::KIND]
+    }
+
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
         for cell in store.cells() {

@@ -56,6 +56,7 @@ async fn erase_and_return(context: &ServiceContext) -> Result<Option<String>, Re
         customer_id,
         reason: "on request".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     context.api.call_as_system(&erase).await?;
     create.request_id = random.uuid();

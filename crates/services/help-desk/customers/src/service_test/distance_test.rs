@@ -56,6 +56,7 @@ async fn long_erasure_says_that_it_continues_before_its_call_is_cut_off() {
         customer_id: fixture.id_of("c1-3").await,
         reason: "on request".to_owned(),
         identity: None,
+        match_ids: Vec::new(),
     };
     let started = tokio::time::Instant::now();
     let refused = fixture.call(erase).await.unwrap_err();

@@ -64,6 +64,7 @@ fn erasure_of_bob() -> EraseCustomerRequest {
         customer_id: String::new(),
         reason: "request 13".to_owned(),
         identity: key(BOB),
+        match_ids: Vec::new(),
     }
 }
 

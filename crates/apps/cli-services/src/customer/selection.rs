@@ -1,0 +1,123 @@
+//! The customers that an export or an erasure reaches.
+
+use clap::Args;
+use cli_core::error::CliError;
+use client::Client;
+use customers::v1 as api;
+use proto_api::v1::ErrorReason;
+
+#[derive(Args)]
+pub(super) struct SelectionArgs {
+    /// Email address, phone number like `+4930123456`, profile ID, identity as `ACCOUNT:ADDRESS`, or
+    /// conversation ID.
+    pub(super) customer: String,
+    /// Include an unconfirmed match, by the ID that the command lists. Can be repeated.
+    #[arg(long, value_name = "MATCH")]
+    include: Vec<String>,
+}
+
+/// The fields by which a request names its customers, and what they reach.
+#[derive(Default)]
+pub(super) struct Selection {
+    pub(super) customer_id: String,
+    pub(super) identity: Option<api::IdentityKey>,
+    pub(super) match_ids: Vec<String>,
+    pub(super) listed: api::ListCustomerMatchesResponse,
+}
+
+/// Returns the profile's ID that `customer` names, or else the identity or the address.
+async fn find(client: &Client, customer: &str) -> Result<Selection, CliError> {
+    let key = |account: &str, address: &str| {
+        Some(api::IdentityKey { account: account.to_owned(), address: address.to_owned() })
+    };
+    let mut request = api::GetCustomerRequest::default();
+    if let Some((account, address)) = customer.split_once(':') {
+        request.identity = key(account, address);
+    } else if customer.contains('@') || customer.starts_with('+') {
+        return Ok(Selection { identity: key("", customer), ..Selection::default() });
+    } else if customer.starts_with("cus_") {
+        customer.clone_into(&mut request.customer_id);
+    } else if customer.contains('-') {
+        customer.clone_into(&mut request.conversation_id);
+    } else {
+        let forms = "an email address, a number like +4930123456, a profile ID, ACCOUNT:ADDRESS or \
+                     a conversation ID";
+        return Err(CliError::usage(format!("{customer} is not {forms}")));
+    }
+
+    match client.call(request.clone()).await {
+        Ok(found) => {
+            let customer_id = found.customer.unwrap_or_default().customer_id;
+            Ok(Selection { customer_id, ..Selection::default() })
+        }
+        Err(error) if error.reason == ErrorReason::NotFound && request.identity.is_some() => {
+            Ok(Selection { identity: request.identity, ..Selection::default() })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl SelectionArgs {
+    pub(super) async fn resolve(&self, client: &Client) -> Result<Selection, CliError> {
+        let mut selection = find(client, &self.customer).await?;
+        let request = api::ListCustomerMatchesRequest {
+            customer_id: selection.customer_id.clone(),
+            identity: selection.identity.clone(),
+        };
+        selection.listed = client.call(request).await?;
+
+        let is_listed =
+            |id: &&String| selection.listed.matches.iter().any(|it| it.match_id == **id);
+        if let Some(unknown) = self.include.iter().find(|id| !is_listed(id)) {
+            let message = format!("{unknown} is not a match of {}", self.customer);
+            return Err(CliError::usage(message).with_hint("the command without --include"));
+        }
+        selection.match_ids.clone_from(&self.include);
+        Ok(selection)
+    }
+}
+
+/// Returns the lines about one match. Customers choose their names and subjects, so those are quoted.
+fn describe_match(found: &api::CustomerMatch) -> String {
+    let identity = |identity: &api::Identity| {
+        let mark = if identity.verified { " (verified)" } else { "" };
+        format!("{}:{}{mark}", identity.account, identity.address.escape_debug())
+    };
+    let mut text =
+        format!("  {}", Vec::from_iter(found.identities.iter().map(identity)).join(", "));
+    if !found.name.is_empty() {
+        text += &format!(" {:?}", found.name);
+    }
+    text += &format!("; conversations: {}\n", found.conversation_count);
+    for ticket in &found.tickets {
+        text += &format!("    {} {:?}\n", ticket.ticket_id, ticket.subject);
+    }
+    if found.has_more_tickets {
+        text += "    and further tickets\n";
+    }
+    text
+}
+
+impl Selection {
+    /// Lists the matches that are included, such as `erased`, and then those that are not.
+    pub(super) fn describe(&self, participle: &str) -> String {
+        let is_included = |found: &&api::CustomerMatch| {
+            found.confirmed || self.match_ids.contains(&found.match_id)
+        };
+        let (included, left): (Vec<_>, Vec<_>) = self.listed.matches.iter().partition(is_included);
+
+        let mut text = String::new();
+        if !included.is_empty() {
+            text += &format!("To be {participle}:\n");
+            text.extend(included.into_iter().map(describe_match));
+        }
+        if !left.is_empty() {
+            text += &format!("Not {participle}, because they may be other people:\n");
+        }
+        for found in left {
+            text += &describe_match(found);
+            text += &format!("    to include it: --include {}\n", found.match_id);
+        }
+        text
+    }
+}

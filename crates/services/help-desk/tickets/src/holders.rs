@@ -1,0 +1,140 @@
+//! Finds an address in the tickets of identities that have another ID, and removes it from them.
+//!
+//! A widget's customer gives an address for the answers, and a mail names its participants.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_api::v1::Refusal;
+use service_kit::block_list::ANONYMOUS_PREFIX;
+use service_kit::{
+    Address, AddressHolder, AddressUse, Entity as _, ListedTicket, Scan, Transaction, contended,
+};
+use ticket_records::entities::{recipient_key, sender_key};
+
+use crate::Service;
+use crate::lifecycle::tickets_of;
+use crate::stored::{EntryRecord, ReplyAddress, TicketRecord};
+use crate::v1::{CustomerEmail, Reach};
+
+impl Service {
+    /// Returns up to `limit` of an identity's tickets.
+    pub(crate) async fn list_tickets_of(
+        &self,
+        identity: &Address,
+        limit: usize,
+    ) -> Result<Vec<ListedTicket>, Refusal> {
+        let scan = Scan { limit: limit as u32, ..tickets_of(identity) };
+        let mut listed = Vec::new();
+        for cell in self.cells_of(identity)? {
+            for found in self.context.store.scan::<TicketRecord>(cell, scan.clone()).await?.items {
+                let ticket = found.value.ticket.unwrap_or_default();
+                listed.push(ListedTicket {
+                    ticket_id: ticket.ticket_id,
+                    subject: ticket.subject,
+                    customer_name: ticket.customer_name,
+                });
+            }
+        }
+        listed.truncate(limit);
+        Ok(listed)
+    }
+
+    /// Returns the identities that have given an address in the widget.
+    pub(crate) async fn visitors_with(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        let mut confirmations: BTreeMap<Address, bool> = BTreeMap::new();
+        for (_, found) in self.context.with_address::<TicketRecord>(address).await? {
+            let ticket = found.value.ticket();
+            *confirmations.entry(ticket.identity()).or_default() |= ticket.reach() == Reach::Email;
+        }
+        for (_, found) in self.context.with_address::<ReplyAddress>(address).await? {
+            let linked = found.value.linked();
+            let is_confirmed = linked.iter().any(|own| own.address == address && own.is_confirmed);
+            *confirmations.entry(found.value.identity()).or_default() |= is_confirmed;
+        }
+
+        let mut holders = Vec::new();
+        for (identity, is_confirmed) in confirmations {
+            let is_owner = is_confirmed && !self.is_shared(&identity, address).await?;
+            let usage = if is_owner { AddressUse::Confirmed } else { AddressUse::Unconfirmed };
+            holders.push(AddressHolder { identity, usage });
+        }
+        Ok(holders)
+    }
+
+    /// Returns true if an anonymous visitor has a ticket with another address. Such an identity is a
+    /// browser, which two people may have used.
+    async fn is_shared(&self, identity: &Address, address: &str) -> Result<bool, Refusal> {
+        if !identity.customer.starts_with(ANONYMOUS_PREFIX) {
+            return Ok(false);
+        }
+        for cell in self.cells_of(identity)? {
+            let own = self.context.store.scan_values::<TicketRecord>(cell, tickets_of(identity));
+            let is_other = |record: &TicketRecord| {
+                let given = record.ticket().reply_email.as_str();
+                !given.is_empty() && given != address
+            };
+            if own.await?.iter().any(is_other) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the other customers in whose tickets an address has sent or received mail.
+    pub(crate) async fn correspondents_of(
+        &self,
+        address: &str,
+    ) -> Result<Vec<AddressHolder>, Refusal> {
+        let store = &self.context.store;
+        let mut ticket_ids = BTreeSet::new();
+        for key in [sender_key(address), recipient_key(address)] {
+            let mails = store.scan_cells::<EntryRecord>(Scan::index_key(EntryRecord::KIND, &key));
+            ticket_ids.extend(mails.await?.into_iter().map(|(cell, mail)| (cell, mail.ticket_id)));
+        }
+
+        let mut holders = Vec::new();
+        for (cell, id) in ticket_ids {
+            let found = store.get::<TicketRecord>(cell, &id).await?;
+            let identity = found.map(|found| found.value.ticket().identity());
+            if let Some(identity) = identity.filter(|identity| identity.customer != address) {
+                holders.push(AddressHolder { identity, usage: AddressUse::Participant(id) });
+            }
+        }
+        Ok(holders)
+    }
+
+    /// Removes an address that visitors have given, so that it is neither shown nor written to again.
+    pub(crate) async fn forget_reply_address(&self, address: &str) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        // These go first, because a ticket takes its address from them.
+        for (cell, found) in self.context.with_address::<ReplyAddress>(address).await? {
+            // No address remains the default, or the tickets that lose theirs would take another's.
+            let mut others = found.value.linked();
+            others.retain(|other| other.address != address);
+            let mut writes = Transaction::default();
+            if others.is_empty() {
+                writes.require_unchanged(&found).delete::<ReplyAddress>(&found.value.id());
+            } else {
+                let used_wall_ms = found.value.used_wall_ms;
+                let empty = ReplyAddress::or_new(None, &found.value.identity());
+                writes
+                    .update(&found, &ReplyAddress { others, used_wall_ms, ..empty })
+                    .use_reserve();
+            }
+            store.commit(cell, writes).await?.ok_or_else(contended)?;
+        }
+
+        for (cell, found) in self.context.with_address::<TicketRecord>(address).await? {
+            let mut record = found.value.clone();
+            let ticket = record.ticket.get_or_insert_default();
+            ticket.reach_at(&CustomerEmail::default());
+            // A ticket that has left the widget still has the address.
+            ticket.reply_email.clear();
+            ticket.redactions += 1;
+            let mut writes = Transaction::default();
+            writes.update(&found, &record).use_reserve();
+            store.commit(cell, writes).await?.ok_or_else(contended)?;
+        }
+        Ok(())
+    }
+}

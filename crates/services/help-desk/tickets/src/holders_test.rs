@@ -1,0 +1,55 @@
+//! Tests who holds an address, and what they keep when it is erased.
+
+use service_kit::{AddressUse, PersonalData as _};
+
+use crate::customer_test::{ann, leave_message};
+use crate::edit::Actor;
+use crate::fixture_test::Fixture;
+use crate::v1::{GetMyEmailRequest, Reach, SetMyEmailRequest};
+
+const JO: &str = "jo@example.com";
+
+async fn add_confirmed_ticket(fixture: &Fixture, customer: &str, address: &str) {
+    let id = fixture.requested("web-us", customer).await;
+    let confirmed = fixture.service.change_as(Actor::system(), &id, |edit| {
+        edit.ticket.set_reach(Reach::Email);
+        address.clone_into(&mut edit.ticket.reply_email);
+        Ok(true)
+    });
+    confirmed.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn browser_with_two_addresses_is_no_confirmed_holder_of_either() {
+    let fixture = Fixture::start();
+    add_confirmed_ticket(&fixture, "anonymous:alone", JO).await;
+    for customer in ["anonymous:shared", "signed-in"] {
+        add_confirmed_ticket(&fixture, customer, JO).await;
+        add_confirmed_ticket(&fixture, customer, "bob@example.com").await;
+    }
+
+    let holders = fixture.service.holders(JO).await.unwrap();
+    let found = holders.iter().map(|holder| (holder.identity.customer.as_str(), &holder.usage));
+    let expected = [
+        ("anonymous:alone", &AddressUse::Confirmed),
+        ("anonymous:shared", &AddressUse::Unconfirmed),
+        ("signed-in", &AddressUse::Confirmed),
+    ];
+    assert_eq!(Vec::from_iter(found), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitor_keeps_their_ticket_and_loses_the_erased_address() {
+    let fixture = Fixture::start();
+    let set = SetMyEmailRequest { address: JO.to_owned(), ..Default::default() };
+    fixture.call_as(ann(), set).await.unwrap();
+    let (_, id) = leave_message(&fixture).await;
+    assert_eq!(fixture.ticket(&id).await.reply_email, JO);
+
+    fixture.service.forget(JO).await.unwrap();
+    fixture.pass(1).await;
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((ticket.reach(), ticket.reply_email.as_str()), (Reach::WidgetOnly, ""));
+    let own = fixture.call_as(ann(), GetMyEmailRequest::default()).await.unwrap().email.unwrap();
+    assert_eq!(own.address, "");
+}
