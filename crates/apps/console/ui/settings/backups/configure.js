@@ -18,8 +18,6 @@ import { PATH } from "./state.js";
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 const INTERVALS_MS = [15 * MINUTE_MS, HOUR_MS, 6 * HOUR_MS, 12 * HOUR_MS, DAY_MS, 7 * DAY_MS];
-/** What the form proposes until backups are configured. */
-const PROPOSAL = { intervalMs: String(HOUR_MS), keepLast: 24, keepDaily: 7, unencrypted: false };
 const EXAMPLES = { directory: "/var/backups/antiphon", bucket: "s3://acme-backups/antiphon" };
 
 /** @param {Form} form @param {Int64} revision @param {Form} stored */
@@ -37,7 +35,7 @@ async function save(form, revision, stored) {
 async function load() {
   const { settings, revision } = await connection.call("BackupService/GetBackupSettings", {});
   const { places, ...cluster } = await loadPlaces(settings);
-  const { intervalMs, keepLast, keepDaily, unencrypted } = settings?.destination ? settings : PROPOSAL;
+  const { intervalMs, keepLast, keepDaily, unencrypted } = /** @type {backup.BackupSettings} */ (settings);
   return { settings: { intervalMs, keepLast, keepDaily, encrypt: !unencrypted, ...places }, revision, ...cluster };
 }
 
