@@ -147,7 +147,7 @@ pub fn tokens(data: &[u8]) {
     }
     let cells = [1, 2, u32::MAX].map(CellId);
     if let Ok(cursors) = merge_pages::cell_cursors(&cells, 2, text) {
-        assert!(cursors.keys().all(|cell| cells.contains(cell)));
+        assert!(cursors.keys().all(|source| cells.contains(&source.cell)));
         assert_eq!(
             merge_pages::cell_cursors(&cells, 2, &merge_pages::token(&cursors)),
             Ok(cursors)

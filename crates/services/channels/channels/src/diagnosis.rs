@@ -15,7 +15,7 @@ use requests::validate;
 use service_kit::ClusterNode;
 use tokio::time::{Instant, timeout};
 
-use crate::model::{hash, identity};
+use crate::model::hash;
 use crate::problems::to_problem;
 use crate::rules::millis;
 use crate::service::{Service, no_adapter};
