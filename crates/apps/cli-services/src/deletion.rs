@@ -1,7 +1,8 @@
 //! Asks before a call deletes items that its request does not name one by one, and says how many.
 //!
-//! `antiphon api`, `antiphon settings set` and the commands for single methods all ask here, so a
-//! method needs one entry in [`question`]. With `--yes`, nothing is counted.
+//! A method needs one entry in [`question`], which `antiphon api` and `antiphon settings set` consult
+//! for every call. A method's own command asks here too, unless it lists the items itself. With
+//! `--yes`, nothing is counted.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +13,13 @@ use cli_core::error::CliError;
 use cli_core::table::{format_number, pluralize};
 use cli_core::terminal::Terminal;
 use client::Client;
-use customers::v1::EraseCustomerRequest;
+use customers::v1::{EraseCustomerRequest, ListCustomerMatchesRequest};
 use forecasting::v1::{GetForecastSettingsRequest, ImportForecastHistoryRequest};
 use proto_api::rpc::{Rpc, encode};
-use proto_api::v1::AbandonCellRequest;
+use proto_api::v1::{
+    AbandonCellRequest, ApplyRoutingConfigRequest, CheckRoutingConfigRequest,
+    GetRoutingConfigRequest, RevertRoutingConfigRequest,
+};
 use retention::v1::SetRetentionSettingsRequest;
 use tickets::v1::{ListMacrosRequest, ListRulesRequest, SetMacrosRequest, SetRulesRequest};
 use webhooks::v1::{
@@ -63,20 +67,27 @@ async fn question(client: &Client, path: &str, request: &[u8]) -> Question {
             let AbandonCellRequest { cell, .. } = decode(request)?;
             Ok(Some(format!("Abandon {cell}, and lose all of its conversations?")))
         }
+        ApplyRoutingConfigRequest::PATH => match decode(request)? {
+            ApplyRoutingConfigRequest { dry_run: true, .. } => Ok(None),
+            ApplyRoutingConfigRequest { toml, .. } => removed_agents(client, toml).await,
+        },
         CopyScheduleRequest::PATH => {
             let CopyScheduleRequest { week, site, .. } = decode(request)?;
             replaced_draft(client, week, site).await
         }
         DiscardDeliveriesRequest::PATH => discarded_deliveries(client, decode(request)?).await,
-        EraseCustomerRequest::PATH => {
-            Ok(Some("Permanently erase all data of this customer?".to_owned()))
-        }
+        EraseCustomerRequest::PATH => erased_customer(client, decode(request)?).await,
         GenerateScheduleRequest::PATH => {
             let GenerateScheduleRequest { week, .. } = decode(request)?;
             replaced_draft(client, week, String::new()).await
         }
         ImportForecastHistoryRequest::PATH => replaced_history(client, decode(request)?).await,
         RemoveWebhookRequest::PATH => removed_webhook(client, decode(request)?).await,
+        RevertRoutingConfigRequest::PATH => {
+            let RevertRoutingConfigRequest { to_version: version, .. } = decode(request)?;
+            let earlier = client.call(GetRoutingConfigRequest { version }).await?;
+            removed_agents(client, earlier.toml).await
+        }
         SetMacrosRequest::PATH => {
             let SetMacrosRequest { macros: kept, .. } = decode(request)?;
             let stored = client.call(ListMacrosRequest::default()).await?.macros;
@@ -111,6 +122,28 @@ fn omitted<T>(
     let is_omitted = |item: &&T| !keys(item).iter().any(|key| kept.contains(key));
     let count = stored.iter().filter(is_omitted).count();
     (count > 1).then(|| format!("Delete {count} of the {} {what}?", stored.len()))
+}
+
+async fn erased_customer(client: &Client, request: EraseCustomerRequest) -> Question {
+    let EraseCustomerRequest { customer_id, identity, match_ids, .. } = request;
+    let mut erased =
+        client.call(ListCustomerMatchesRequest { customer_id, identity }).await?.matches;
+    erased.retain(|found| found.confirmed || match_ids.contains(&found.match_id));
+
+    let tickets = erased.iter().map(|found| found.tickets.len() as u64).sum();
+    let conversations = erased.iter().map(|found| u64::from(found.conversation_count)).sum();
+    Ok(Some(format!(
+        "Permanently erase all data of this customer, including {}{} and {}?",
+        if erased.iter().any(|found| found.has_more_tickets) { "more than " } else { "" },
+        pluralize(tickets, "ticket", "tickets"),
+        pluralize(conversations, "conversation", "conversations"),
+    )))
+}
+
+async fn removed_agents(client: &Client, toml: String) -> Question {
+    let count = client.call(CheckRoutingConfigRequest { toml }).await?.removed_agents.len();
+    let agents = pluralize(count as u64, "agent", "agents");
+    Ok((count > 0).then(|| format!("Remove {agents} from the routing configuration?")))
 }
 
 async fn replaced_draft(client: &Client, week: String, site: String) -> Question {
