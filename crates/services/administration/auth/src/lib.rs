@@ -22,8 +22,8 @@ mod first_admin;
 #[cfg(test)]
 mod fixture_test;
 pub mod id_token;
-pub mod identity_secrets;
-mod jwt;
+mod identity_secrets;
+pub mod jwt;
 mod logout;
 #[cfg(test)]
 mod logout_test;
