@@ -179,7 +179,7 @@ impl Attempt<'_> {
         let open = normalize::open(OpenRequest {
             request_id: request.request_id.clone(),
             account: request.account.clone(),
-            customer: request.customer.clone(),
+            customer: context.identity(&request.account, &request.customer).await.customer,
             display_name: request.display_name.clone(),
             language: request.language.clone(),
             text: request.text.clone(),

@@ -123,7 +123,8 @@ impl Channels for Service {
 
     fn always_allows(&self, sender: &Address) -> bool {
         let settings = self.settings(&sender.account);
-        is_listed(&settings.allowed_senders, &sender.customer)
+        let spellings = self.context.spellings(sender);
+        spellings.iter().any(|spelling| is_listed(&settings.allowed_senders, &spelling.customer))
             || is_listed(&settings.form_senders, &sender.customer)
     }
 

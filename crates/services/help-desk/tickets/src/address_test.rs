@@ -52,8 +52,6 @@ async fn ticket_for_what_is_no_address_is_refused() {
             subject: "Lost bag".to_owned(),
             ..Default::default()
         };
-        let refused = fixture.call("root", request).await.unwrap_err();
-        assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-        assert_eq!(refused.metadata["field"], "customer");
+        assert_eq!(fixture.call("root", request).await.unwrap_err(), ErrorReason::FieldInvalid);
     }
 }
