@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use ports::RecordReplica as _;
 use proto_api::v1::{ErrorReason, Role};
 use records::Records;
+use service_kit::testing::put_with_former_period;
 use service_kit::{CONTROL_GROUP, Entity, HOUR_MS, OutboundPause, Transaction};
 use service_testkit::{TestNode, deref_to_node, root_as};
 
@@ -324,10 +325,9 @@ async fn failed_delivery_of_an_earlier_release_outlives_its_expiry() {
     let endpoint_id = fixture.add(URL).await;
     let now_ms = fixture.context.now_ms();
     let delivery = Delivery { endpoint_id, event_id: "evt".into(), ..Delivery::default() };
-    let mut writes = Transaction::default();
-    writes.put(&delivery.failed("HTTP status 500".into(), now_ms));
-    writes.txn.puts[0].expires_at_ms = now_ms + HOUR_MS;
-    fixture.context.store.commit(1, writes).await.unwrap();
+    let failed = delivery.failed("HTTP status 500".into(), now_ms);
+    let as_before = |record: &mut records::Record| record.expires_at_ms = now_ms + HOUR_MS;
+    put_with_former_period(&fixture.context.store, 1, &failed, as_before).await;
 
     fixture.advance(2 * HOUR_MS).await;
     assert_eq!(fixture.backlog().await, (0, 1));
