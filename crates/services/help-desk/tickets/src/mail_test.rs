@@ -290,7 +290,7 @@ async fn forward_and_its_answer_stay_hidden_from_the_customer() {
     assert_eq!(found.ticket.unwrap().status(), Status::Open);
     let admin = Principal { role: Role::Admin.into(), ..Principal::default() };
     let for_model = service_kit::Dialogues::latest(&*fixture.service, &id, &admin).await.unwrap();
-    let texts = Vec::from_iter(for_model.messages.into_values().map(|message| message.text));
+    let texts = Vec::from_iter(for_model.messages.into_iter().map(|(_, message)| message.text));
     assert!(texts[0] == "one" && !texts.concat().contains("secret"), "{texts:?}");
     for (recipient, quoted) in [(COURIER, "secret"), (ANN, "one")] {
         let request = ReplyToTicketRequest { mail: to(&[recipient]), ..answer(&id, Status::Open) };

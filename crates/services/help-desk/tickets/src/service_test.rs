@@ -386,7 +386,7 @@ async fn dialogue_has_the_messages_without_the_notes_and_needs_access() {
     caller.set_role(proto_api::v1::Role::Admin);
     for named in [&id, &conversation] {
         let messages = link.latest(named, &caller).await.unwrap().messages;
-        let texts = Vec::from_iter(messages.into_values().map(|message| message.text));
+        let texts = Vec::from_iter(messages.into_iter().map(|(_, message)| message.text));
         assert_eq!(texts, ["Where-is-my-bag?"]);
     }
 }
