@@ -128,7 +128,10 @@ impl Auth {
 
         let mut agent_settings = String::new();
         if user.disabled && !read.value.disabled {
-            agent_settings = people::settings_to_save(self, &user.agent, &user.name).await?;
+            // No one can sign in until this has committed, so it must not depend on the routing.
+            let settings = people::settings_to_save(self, &user.agent, &user.name).await;
+            let settings = self.context.tolerate("read a dismissed user's agent", settings);
+            agent_settings = settings.unwrap_or_default();
             user.saved_agent.clone_from(&agent_settings);
         }
         transaction.update(&read, &user).use_reserve();
