@@ -105,7 +105,8 @@ export function DrillCard({ status }) {
   const running = drill?.outcome ? undefined : drill;
   const hasSites = sitesOf(status).length >= SITES_MIN;
   const hasOnlyServiceProblems =
-    status.health === "HEALTH_DEGRADED" && status.problems.every((problem) => status.serviceProblems?.includes(problem));
+    status.health === "HEALTH_DEGRADED" &&
+    status.problems.every((problem) => status.serviceProblems?.includes(problem));
   const canStart = hasSites && (status.health === "HEALTH_OK" || hasOnlyServiceProblems);
   const ending = useAction();
   const isEnding = ending.busy || !!running?.isEnding;
