@@ -98,7 +98,7 @@ function RetentionForm({ initial }) {
     const list = shortened.map(({ key, title }) => t("olderThan", { title, count: daysOf(draft.values, key) }));
     const texts = [t("shortenText", { list: list.join(", ") })];
     if (shortened.some(({ key }) => key === "ticketDays")) {
-      const beforeWallMs = String(Math.max(1, Date.now() - daysOf(draft.values, "ticketDays") * DAY_MS));
+      const beforeWallMs = Math.max(1, Date.now() - daysOf(draft.values, "ticketDays") * DAY_MS);
       const { count } = await connection.call("TicketService/SearchTickets", { beforeWallMs, pageSize: 1 });
       texts.push(t("shortenTickets", { count: Number(count) }));
     }
