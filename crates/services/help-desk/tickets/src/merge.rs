@@ -24,7 +24,7 @@ use crate::edit::{Actor, Edit};
 use crate::link::REDIRECTS_MAX;
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
 use crate::v1::{
-    self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, ReplyState, Ticket,
+    self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, Reach, ReplyState, Ticket,
     TicketChanges, TicketChannel, TicketStatus,
 };
 use crate::{Service, Shared};
@@ -41,10 +41,13 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
         => split(service, request, call).await,
 });
 
-/// Returns true for one identity, and for one address that writes to two mailboxes.
+/// Returns true for one identity, and for one address that writes to two mailboxes. Two people at one
+/// browser share an identity, but have confirmed different addresses.
 fn is_same_customer(one: &Ticket, other: &Ticket) -> bool {
     let is_email = |ticket: &Ticket| ticket.channel() == TicketChannel::Email;
+    let are_confirmed = one.reach() == Reach::Email && other.reach() == Reach::Email;
     one.customer == other.customer
+        && (!are_confirmed || one.reply_email == other.reply_email)
         && (one.account == other.account || (is_email(one) && is_email(other)))
 }
 

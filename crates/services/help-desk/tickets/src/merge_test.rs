@@ -235,6 +235,26 @@ async fn users_of_one_form_stay_two_customers_after_a_merge() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn two_people_at_one_browser_stay_two_customers_after_a_merge() {
+    let fixture = Fixture::start();
+    let mut ids = Vec::new();
+    for address in [ANN, BOB] {
+        let id = fixture.create(|request| request.description = comment(address, true)).await;
+        let confirm = |edit: &mut crate::edit::Edit| {
+            edit.ticket.set_reach(Reach::Email);
+            address.clone_into(&mut edit.ticket.reply_email);
+            Ok(true)
+        };
+        fixture.service.change_as(crate::edit::Actor::system(), &id, confirm).await.unwrap();
+        ids.push(id);
+    }
+
+    merge(&fixture, &ids[1], &ids[0]).await.unwrap();
+    let entries = fixture.read("root", &ids[0]).await.unwrap().entries;
+    assert!(!entries.iter().find(|entry| entry.text == BOB).unwrap().public);
+}
+
+#[tokio::test(start_paused = true)]
 async fn merge_of_a_forms_mails_redirects_only_if_they_name_one_user() {
     for (user, redirects) in [(ANN, true), (FORM, false)] {
         let fixture = Fixture::start();
