@@ -89,6 +89,12 @@ async fn id_in_the_providers_response_is_an_alias_of_the_recipient() {
     wait(1).await;
     let sent = node.last_sent(CHAT);
     assert_eq!([sent.recipient, sent.text], [WA_ID, "de nada"]);
+
+    // An export or an erasure of the alias reaches the customer too.
+    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let holders = data.holders(&format!("+{WA_ID}")).await.unwrap();
+    let holders = Vec::from_iter(holders.into_iter().map(|holder| holder.identity));
+    assert_eq!(holders, [identity(CHAT, "5511987654321")]);
 }
 
 #[tokio::test(start_paused = true)]

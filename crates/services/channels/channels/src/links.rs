@@ -6,8 +6,8 @@ use requests::errors::{RefusalExt as _, refusal};
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, ChannelInfo, Channels, CodeMessage, DataSubject, Entity, OutboxMessage, PersonalData,
-    Redaction, Scan, SendingMailbox, Stored, Transaction, not_allowed,
+    Address, AddressHolder, AddressUse, ChannelInfo, Channels, CodeMessage, DataSubject, Entity,
+    OutboxMessage, PersonalData, Redaction, Scan, SendingMailbox, Stored, Transaction, not_allowed,
 };
 
 use crate::masking::{mask_mail, mask_text};
@@ -304,6 +304,27 @@ impl PersonalData for Service {
             exports.push(self.export_cell(cell, &subject.identity));
         }
         Ok(futures::future::try_join_all(exports).await?.into_iter().flatten().collect())
+    }
+
+    /// A messenger can know a number's owner under another ID, such as a WhatsApp user ID.
+    async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
+        let mut holders = Vec::new();
+        for account in self.context.number_forms().keys() {
+            for spelling in self.context.spellings_of(account, address).await {
+                if let Some(known) = self.synonym(&spelling).await? {
+                    let usage = if known.is_forgeable {
+                        AddressUse::Unconfirmed
+                    } else {
+                        AddressUse::Confirmed
+                    };
+                    holders.push(AddressHolder {
+                        identity: identity(account, &known.customer),
+                        usage,
+                    });
+                }
+            }
+        }
+        Ok(holders)
     }
 
     /// A mail in the outbox can be for a third party.

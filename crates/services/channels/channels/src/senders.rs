@@ -80,7 +80,7 @@ impl Service {
 
     /// Returns an address's synonym. One that may be forged lapses when the account proves its senders
     /// again, or it would verify the forger as the customer.
-    async fn synonym(&self, address: &Address) -> Result<Option<Synonym>, Refusal> {
+    pub(crate) async fn synonym(&self, address: &Address) -> Result<Option<Synonym>, Refusal> {
         let found = self.get_near::<Synonym>(address, &identity_id(address)).await?;
         Ok(found.filter(|known| !known.is_forgeable || self.has_forgeable_senders(&known.account)))
     }

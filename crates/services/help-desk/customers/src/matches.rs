@@ -16,7 +16,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, no_routing_config};
 use service_kit::erasures::Tombstone;
 use service_kit::{
-    Address, AddressHolder, AddressUse, RequestVisibility, Stored, contact_address, sees_everything,
+    Address, AddressForm, AddressHolder, AddressUse, RequestVisibility, Stored, contact_address,
+    sees_everything,
 };
 
 use crate::model::hash_of;
@@ -116,6 +117,20 @@ impl Service {
         identities
     }
 
+    /// Returns the identities that a number would have had on WhatsApp, on the accounts that have no
+    /// adapter now. Such an ID can also be a customer number that has the same digits.
+    fn former_identities_for(&self, address: &str) -> Result<Vec<Address>, Refusal> {
+        let channels = self.context.links.channels.get()?;
+        let accounts = self.context.cluster.residencies().into_keys();
+        let mut identities = Vec::new();
+        for account in accounts.filter(|account| channels.info(account.as_str()).is_none()) {
+            let on_account = |customer| Address { account: account.as_str().to_owned(), customer };
+            let others = AddressForm::WhatsApp.spellings(address).into_iter().skip(1);
+            identities.extend(others.map(on_account));
+        }
+        Ok(identities)
+    }
+
     async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
         let services = self.personal_data();
         let reads = try_join_all(services.iter().map(|service| service.holders(address)));
@@ -174,9 +189,12 @@ impl Service {
         candidates.retain(|identity| !matches.covered.contains(identity));
         let probes = try_join_all(candidates.into_iter().map(|identity| self.probe(identity)));
         let holders = self.context.store.read_after_barriers(self.holders(address));
-        let (probed, holders) = futures::try_join!(probes, holders)?;
+        let former = self.former_identities_for(address)?;
+        let former = try_join_all(former.into_iter().map(|identity| self.probe(identity)));
+        let (probed, holders, former) = futures::try_join!(probes, holders, former)?;
 
-        let mut unconfirmed = Vec::new();
+        let mut unconfirmed =
+            Vec::from_iter(former.into_iter().filter_map(|(own, _)| Some(own?.found_as)));
         for (own, claimant) in probed {
             own.into_iter().for_each(|own| self.add_match(matches, own));
             unconfirmed.extend(claimant);

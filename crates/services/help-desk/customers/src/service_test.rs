@@ -76,7 +76,8 @@ impl PersonalData for Others {
         &self,
         subject: &DataSubject,
     ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
-        Ok(vec![("note", subject.conversation_ids.join(",").into())])
+        let ids = subject.conversation_ids.join(",");
+        Ok(Vec::from_iter((!ids.is_empty()).then(|| ("note", ids.into()))))
     }
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         self.0.lock().extend(subject.conversation_ids.clone());
@@ -189,7 +190,8 @@ fn declare_engine(handlers: &mut Handlers<EngineState>) {
     });
     handlers.add::<engine::SearchArchiveRequest>(|state, request, _| {
         let all = conversations().chain(state.ended.lock().clone());
-        let found = all.filter(|conversation| conversation.customer == request.customer);
+        let found = all
+            .filter(|found| found.account == request.account && found.customer == request.customer);
         ready(engine::SearchArchiveResponse {
             conversations: found.collect(),
             ..Default::default()
@@ -880,6 +882,44 @@ async fn only_an_identity_without_a_profile_is_exported_and_erased_by_itself() {
     assert!(exported.customer.is_none() && exported.records_json.contains("c1-3"));
     assert_eq!(fixture.call(erase(CONVERSATIONS[2])).await.unwrap().identities, 1);
     assert!(fixture.others.0.lock().contains(&"c1-3".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn number_matches_its_other_spellings_and_only_maybe_on_an_account_without_an_adapter() {
+    let mut fixture = Fixture::new();
+    fixture.node.add_account("whatsapp-us", "whatsapp", "web-us");
+    let matches = async || {
+        let identity =
+            Some(IdentityKey { account: String::new(), address: "+1 555 010 0199".into() });
+        let list = ListCustomerMatchesRequest { identity, ..Default::default() };
+        let found = fixture.call(list).await.unwrap().matches.into_iter();
+        Vec::from_iter(found.map(|found| (found.identities[0].account.clone(), found.confirmed)))
+    };
+    fixture.add_ended("whatsapp-us:15550100199");
+    assert_eq!(matches().await, [("whatsapp-us".to_owned(), true)]);
+    *fixture.others.2.lock() = true;
+    assert_eq!(matches().await, [("whatsapp-us".to_owned(), false)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn profile_that_only_claims_an_erased_address_keeps_the_rest() {
+    let fixture = Fixture::new();
+    let eve = fixture.id_of("c1-3").await;
+    let claimed = "mail-us:victim@example.com";
+    fixture.add(Role::Agent, &eve, identity(claimed, false)).await.unwrap();
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        reason: "request 13".to_owned(),
+        identity: Some(IdentityKey { account: String::new(), address: at(claimed).customer }),
+        ..Default::default()
+    };
+    assert_eq!(fixture.call(erase.clone()).await.unwrap().identities, 1);
+    assert_eq!(fixture.get("c1-3").await.unwrap().identities, [identity("web-us:eve", false)]);
+
+    // A late repeat does not reach the customer who has returned.
+    fixture.add_ended(claimed);
+    assert_eq!(fixture.call(erase).await.unwrap().identities, 1);
+    assert_eq!(*fixture.others.0.lock(), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
