@@ -886,8 +886,8 @@ async fn only_an_identity_without_a_profile_is_exported_and_erased_by_itself() {
 
 #[tokio::test(start_paused = true)]
 async fn number_matches_its_other_spellings_and_only_maybe_on_an_account_without_an_adapter() {
-    let mut fixture = Fixture::new();
-    fixture.node.add_account("whatsapp-us", "whatsapp", "web-us");
+    let fixture = Fixture::new();
+    fixture.add_account("whatsapp-us", "whatsapp", "web-us");
     let matches = async || {
         let identity =
             Some(IdentityKey { account: String::new(), address: "+1 555 010 0199".into() });
