@@ -100,11 +100,11 @@ function MatchList({ matches: { query, matchIds, choose }, heading, hint }) {
       matches.filter((match) => !match.confirmed),
     ];
     return html`<p class="medium">${confirmed.length > 0 ? heading : t("matchNone")}</p>
-      ${confirmed.length > 0 && html`<ul class="reached">${confirmed.map((match) => html`<${MatchCard} key=${match.matchId} match=${match} />`)}</ul>`}
+      ${confirmed.length > 0 && html`<ul class="match-cards">${confirmed.map((match) => html`<${MatchCard} key=${match.matchId} match=${match} />`)}</ul>`}
       ${
         others.length > 0 &&
         html`<div><p class="medium">${t("matchUnconfirmed")}</p><p class="sm muted">${hint}</p></div>
-          <ul class="reached">${others.map(choice)}</ul>`
+          <ul class="match-cards">${others.map(choice)}</ul>`
       }`;
   });
 }
