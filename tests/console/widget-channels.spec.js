@@ -3,7 +3,7 @@
 import { readFile, writeFile } from "node:fs/promises";
 
 import { extendRoutingConfig } from "./support/cluster.js";
-import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
+import { HOSTILE, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 import { addFile, identitySigner, logInAgent, openWidget, send, transcript } from "./support/widget.js";
 
 const PHONE = { viewport: { width: 375, height: 667 }, isMobile: true, hasTouch: true };
@@ -418,8 +418,11 @@ async function confirmAddress(cluster, address) {
   await cluster.api("TicketService/ConfirmEmail", { token });
 }
 
-const ticketsIn = async ({ api }, { account }) =>
-  (await api("TicketService/ListTickets", { filter: { account } })).tickets;
+/** Returns the tickets of a team's open conversations. */
+async function ticketsIn(cluster, { queue }) {
+  const read = async ({ conversationId }) => (await cluster.api("TicketService/GetTicket", { conversationId })).ticket;
+  return Promise.all((await openIn(cluster, queue)).map(read));
+}
 
 test("two people use the contact form in one browser", async ({ page, cluster, team }) => {
   await addChannel(cluster, team, "mailbox");
@@ -487,4 +490,20 @@ test("a customer is asked for a consent that was added while they wrote", async 
   const [{ conversationId }] = await openIn(cluster, team.queue);
   const { details } = await cluster.api("WidgetService/GetVisitorDetails", { conversationId });
   expect(details.form.consent).toBe("I agree");
+});
+
+test("an admin is asked to choose between two mailboxes", async ({ page, cluster, team }) => {
+  await addChannel(cluster, await createTeam(cluster), "mailbox");
+  const chosen = await addChannel(cluster, await createTeam(cluster), "mailbox");
+  await storeWidget(cluster, team, {});
+  const problems = async () => (await cluster.api("ClusterService/GetStatus")).problems.join("\n");
+  await expect.poll(problems).toContain(`widget set ${team.account} --mailbox`);
+
+  await signIn(page, cluster.url, "admin", `/settings/channels/${team.account}`);
+  await expect(page.getByText("Visitors get no answer by email until you choose one.")).toBeVisible();
+  await page.getByLabel("Send answers by email from").scrollIntoViewIfNeeded();
+  await expectAccessible(page, "settings-widget-mailbox");
+  await page.getByLabel("Send answers by email from").selectOption(chosen);
+  await button(page, "Save").click();
+  await expect.poll(problems).not.toContain(`widget set ${team.account} --mailbox`);
 });

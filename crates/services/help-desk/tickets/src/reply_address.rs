@@ -305,7 +305,7 @@ impl Service {
         let language = &conversation.language;
 
         retry_on_conflict!({
-            // A conversation without a message has no ticket yet.
+            // A conversation without a message has no ticket yet, which will start with this address.
             let found = match &synced.ticket_id {
                 Some(id) => self.find(id).await?,
                 None => None,
@@ -316,8 +316,7 @@ impl Service {
                 ticket.is_in_widget() && ticket.identity() == identity && !has_other
             };
             let mut book = self.address_book(&identity).await?;
-            let has_chosen = ticket.is_none() && book.record.address.is_some();
-            if !ticket.is_none_or(is_open_to_it) || has_chosen || book.record.is_turned_off() {
+            if !ticket.is_none_or(is_open_to_it) || book.record.is_turned_off() {
                 return Ok(());
             }
 
