@@ -39,7 +39,7 @@ use tokio::time::sleep;
 use tower::ServiceExt as _;
 
 use crate::files::UNCLAIMED_MS;
-use crate::stored::{File, Removal, WriteChunk};
+use crate::stored::{File, Grant, Removal, WriteChunk};
 use crate::{Attachments, handlers, model, routes, settings, v1};
 
 const SITES: [&str; 3] = ["fra", "iad", "sha"];
@@ -843,7 +843,7 @@ async fn ticket_keeps_an_upload_whose_claim_is_days_late() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn files_count_against_their_owner_for_a_year_and_are_all_erased() {
+async fn only_anonymous_uploads_count_against_their_owner_for_a_year_and_all_files_are_erased() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
     let id = cluster.put(0).await.unwrap().id;
@@ -855,11 +855,17 @@ async fn files_count_against_their_owner_for_a_year_and_are_all_erased() {
         writes.put(&File { sha256, blob, holders: Vec::new(), in_bucket: true, ..file.clone() });
     }
     node.context.store.commit(cell, writes).await.unwrap();
-    let refused = node.put(&owner("ann"), "", "text".into()).await.unwrap_err();
+    node.put_inbound(&owner("ann"), "", "the 501st".into(), false).await.unwrap();
+    let anonymous = Grant {
+        owner: Some(node.uploading_owner(&owner("ann")).unwrap()),
+        is_anonymous: true,
+        ..Grant::default()
+    };
+    let refused = node.store(&anonymous, "text".into()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     node.put_mail(&owner("ann"), "mail.html", "<p>".into()).await.unwrap();
     cluster.clock.advance_ms(366 * DAY_MS);
-    node.put(&owner("ann"), "", "text".into()).await.unwrap();
+    node.store(&anonymous, "text".into()).await.unwrap();
     let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
     node.erase(&subject).await.unwrap();
     assert!(node.export(&subject).await.unwrap().is_empty());
@@ -977,13 +983,4 @@ async fn no_file_expires_while_the_date_is_in_doubt() {
     sleep(Duration::from_secs(5)).await;
     let read = cluster.nodes[0].get(&owner("ann"), &stored.id).await;
     assert_eq!(read.unwrap().0, stored);
-}
-
-#[tokio::test(start_paused = true)]
-async fn customer_can_send_more_than_500_files_in_a_year() {
-    let cluster = Cluster::start();
-    for number in 0..501 {
-        let bytes = Bytes::from(format!("invoice {number}"));
-        cluster.nodes[0].put_inbound(&owner("ann"), "a.txt", bytes, false).await.unwrap();
-    }
 }
