@@ -36,6 +36,9 @@ use types::routing_config::{AgentProfile, RoutingConfig};
 
 service_kit::include_messages!("antiphon.coaching");
 
+/// The most records that are looked up at the same time. For more, one scan takes fewer calls.
+const LOOKUPS_MAX: usize = 64;
+
 /// The service's state on one node.
 struct Service {
     context: ServiceContext,

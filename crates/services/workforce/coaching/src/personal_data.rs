@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 use service_kit::{
@@ -10,8 +11,9 @@ use service_kit::{
     Stored, TrainingTitles, Transaction, contended,
 };
 
-use crate::Service;
+use crate::training::conversation_key;
 use crate::v1::TrainingAssignment;
+use crate::{LOOKUPS_MAX, Service};
 
 impl Service {
     async fn training_from(
@@ -22,9 +24,16 @@ impl Service {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let scan = Scan::prefix(TrainingAssignment::KIND, Order::Id, "");
-        let mut all =
-            self.context.store.scan_all::<TrainingAssignment>(CONTROL_GROUP, scan).await?;
+
+        let kind = TrainingAssignment::KIND;
+        let scans = if ids.len() <= LOOKUPS_MAX && self.context.is_converted::<TrainingAssignment>()
+        {
+            Vec::from_iter(ids.iter().map(|id| Scan::index_key(kind, &conversation_key(id))))
+        } else {
+            vec![Scan::prefix(kind, Order::Id, "")]
+        };
+        let read = |scan| self.context.store.scan_all::<TrainingAssignment>(CONTROL_GROUP, scan);
+        let mut all = try_join_all(Vec::from_iter(scans.into_iter().map(read))).await?.concat();
         all.retain(|read| ids.contains(&read.value.conversation_id));
         Ok(all)
     }

@@ -11,8 +11,8 @@ use service_kit::{
     CONTROL_GROUP, ResidentText, TrainingTitles, Transaction, ask_groups, conversation_cell,
 };
 
-use crate::Service;
 use crate::v1::TrainingAssignment;
+use crate::{LOOKUPS_MAX, Service};
 
 /// The titles that one pass moves. Their assignments fit in one transaction.
 const MOVED_MAX: usize = 200;
@@ -49,18 +49,28 @@ impl Service {
         Ok(assignment)
     }
 
+    /// Returns a cell's titles of these assignments, and possibly others.
+    async fn titles_in(
+        &self,
+        cell: u32,
+        assignments: &[TrainingAssignment],
+    ) -> Result<Vec<ResidentText>, Refusal> {
+        let store = &self.context.store;
+        let own = assignments.iter().filter(|found| found.title_cell() == Some(cell));
+        let reads = Vec::from_iter(own.map(|found| store.get(cell, &found.training_id)));
+        if reads.len() > LOOKUPS_MAX {
+            return store.scan_values(cell, ResidentText::held_by::<TrainingAssignment>()).await;
+        }
+        Ok(try_join_all(reads).await?.into_iter().flatten().map(|stored| stored.value).collect())
+    }
+
     /// Gives assignments their own titles. One whose cell does not answer keeps the neutral title.
     pub(crate) async fn load_titles(&self, assignments: &mut [TrainingAssignment]) {
         let cells = BTreeSet::from_iter(assignments.iter().filter_map(|found| found.title_cell()));
-        let listed = &*assignments;
-        let read = |cell| {
-            let own = listed.iter().filter(|found| found.title_cell() == Some(cell));
-            let get = |found| self.context.store.get::<ResidentText>(cell, found);
-            try_join_all(Vec::from_iter(own.map(|found| found.training_id.as_str()).map(get)))
-        };
+        let read = |cell| self.titles_in(cell, assignments);
         let answers = ask_groups(&Vec::from_iter(cells), read).await;
 
-        let texts = answers.found.into_iter().flatten().flatten().map(|stored| stored.value);
+        let texts = answers.found.into_iter().flatten();
         let mut titles = BTreeMap::from_iter(texts.map(|text| (text.id, text.values.concat())));
         for assignment in assignments {
             if let Some(title) = titles.remove(&assignment.training_id) {

@@ -39,7 +39,9 @@ service_kit::entity!(|assignment| TrainingAssignment {
     id: assignment.training_id.clone(),
     index_keys: {
         let key = |agent| list_prefix(agent) + &assignment.position();
-        vec![key(""), key(&assignment.agent)]
+        let id = &assignment.conversation_id;
+        let conversation = (!id.is_empty()).then(|| conversation_key(id));
+        [key(""), key(&assignment.agent)].into_iter().chain(conversation).collect()
     },
     expires_at_ms: if assignment.is_finished() {
         DataClass::Operations.expiry(assignment.changed_wall_ms)
@@ -51,6 +53,11 @@ service_kit::entity!(|assignment| TrainingAssignment {
 /// Returns the prefix of the index keys of one agent's assignments, or of all if `agent` is empty.
 fn list_prefix(agent: &str) -> String {
     format!("list/{agent}/")
+}
+
+/// Returns the index key of the assignments from a conversation's reviews.
+pub(crate) fn conversation_key(conversation_id: &str) -> String {
+    format!("conversation/{conversation_id}")
 }
 
 impl TrainingAssignment {
