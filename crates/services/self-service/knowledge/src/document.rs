@@ -86,7 +86,8 @@ impl Document {
         let mut given = BTreeSet::new();
         let mut key = "";
         for line in front_matter.lines().map(str::trim) {
-            if let Some(item) = line.strip_prefix("- ").filter(|_| key == "questions") {
+            let item = line.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
+            if let Some(item) = item.filter(|_| key == "questions") {
                 self.content.questions.push(unquote(item));
                 continue;
             }
