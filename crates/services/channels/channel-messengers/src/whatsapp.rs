@@ -15,6 +15,7 @@ use channel_adapter::{
     TemplatePart, Unauthentic, Webhook, WebhookRequest,
 };
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use outbound::phone::{self, Plans, Tariff};
 use reqwest::RequestBuilder;
 use reqwest::multipart::Form;
 use ring::digest::SHA256_OUTPUT_LEN;
@@ -164,6 +165,18 @@ impl WhatsApp {
         Check::new(Subject::Subscription, result)
     }
 
+    /// Returns a recipient for the field `to`. Without a plus sign, Meta can read a number as one of
+    /// the business's own country. Digits that are no assigned number get none, because they are
+    /// Meta's own ID, or a national number in an old ticket.
+    async fn to_number(&self, recipient: &str) -> String {
+        let recipient = recipient.to_owned();
+        let job = move |plans: &Plans| {
+            let number = format!("+{recipient}");
+            if plans.tariff(&number) == Tariff::Unknown { recipient } else { number }
+        };
+        phone::with_plans(&self.api.env.compute, job).await
+    }
+
     /// Uploads a file, and returns the object that refers to it in a message of type `kind`.
     async fn upload(&self, file: &OutboundFile, kind: &str) -> Result<Value, ProviderError> {
         let form = Form::new()
@@ -245,8 +258,7 @@ impl Adapter for WhatsApp {
         let (address_field, address) = if is_user_id {
             ("recipient", message.recipient.clone())
         } else {
-            // Without the plus sign, Meta can read a number as one of the business's own country.
-            ("to", format!("+{}", message.recipient.trim_start_matches('+')))
+            ("to", self.to_number(&message.recipient).await)
         };
         let request = self.api.post(&format!("{}/messages", self.number_id));
         let request = request.json(&json!({

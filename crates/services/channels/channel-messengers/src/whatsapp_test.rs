@@ -125,6 +125,8 @@ async fn user_id_and_phone_number_go_in_different_fields() {
     let (adapter, fake) = connect("whatsapp").await;
     for (address, used, unused) in [
         ("+16505551234", "to", "recipient"),
+        ("5550100007", "to", "recipient"),
+        ("5215512345678", "to", "recipient"),
         ("US.13491208655302741918", "recipient", "to"),
         ("US.ENT.11815799212886844830", "recipient", "to"),
     ] {
