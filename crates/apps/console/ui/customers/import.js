@@ -5,7 +5,7 @@ import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
-import { accounts } from "../inbox/channels.js";
+import { mailboxes } from "../inbox/channels.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
@@ -109,10 +109,10 @@ export function ImportDialog({ onChange, onClose }) {
       throw new ApiError({ message: t("importStopped", { line: String(first.line), problem: first.message }) });
     toast(t("importDone", { created, updated }));
   }
-  const account = accounts.value[0]?.account ?? "ACCOUNT";
+  const account = mailboxes()[0]?.account ?? "ACCOUNT";
   return html`<${Dialog} wide title=${t("importTitle")} description=${t("importText")} submitLabel=${t("import")}
     disabled=${!data || data.errors.length > 0} onSubmit=${submit} onClose=${onClose}>
-    <pre class="preformatted">${`external_id,name,language,level,tags,identity.${account},field.shoe_size\n1001,Jo Weber,de,gold,press;beta,jo,39`}</pre>
+    <pre class="preformatted">${`external_id,name,language,level,tags,identity.${account},field.shoe_size\n1001,Jo Weber,de,gold,press;beta,jo@example.com,39`}</pre>
     <p class="muted sm">${t("importColumns")}</p>
     <div class="row">
       <label class="btn upload">${icon("upload")}${t("chooseFile")}
