@@ -16,10 +16,12 @@ fn of_agent(agent: &AgentProfile, id: &ChannelId, channel: &ChannelConfig) -> u3
     limits.into_iter().flatten().fold(agent.capacity / channel.cost.max(1), u32::min)
 }
 
-/// Returns true if a channel account or an intake rule can send a channel's conversations to a queue.
+/// Returns true if a channel account or an intake rule sends a channel's conversations to a queue. A
+/// rule for every channel does not count for calls, or one phone line would decide for all queues.
 fn can_reach(config: &RoutingConfig, channel: &ChannelId, queue: &str) -> bool {
+    let is_call = config.channels.get(channel).is_some_and(|found| found.exclusive);
     let has_rule = config.intake.iter().any(|rule| {
-        rule.queue.as_str() == queue && rule.channel.as_ref().is_none_or(|own| own == channel)
+        rule.queue.as_str() == queue && rule.channel.as_ref().map_or(!is_call, |own| own == channel)
     });
     let mut accounts = config.channel_accounts.values();
     accounts

@@ -439,3 +439,13 @@ async fn imported_history_does_not_expire() {
     fixture.pass(900 * DAY_MS).await;
     assert_eq!(fixture.day("").await.imported_days, 1);
 }
+
+#[tokio::test]
+async fn phone_line_of_another_queue_does_not_lower_the_concurrency() {
+    let fixture = Fixture::with_routing(SAMPLE_ROUTING);
+    for (queue, expected) in [("travel-en", 4.0), ("account-en", 1.0)] {
+        let request = v1::GetForecastRequest { queue: queue.to_owned(), ..Default::default() };
+        let forecast = fixture.call(&[], request).await.unwrap();
+        assert_eq!(forecast.staffing.unwrap().concurrency, Some(expected));
+    }
+}
