@@ -257,15 +257,15 @@ impl Center {
         self.admin.call(export).await.unwrap()
     }
 
-    async fn erase(&self, request: EraseCustomerRequest) {
-        let reason = "requested".to_owned();
-        self.admin.call(EraseCustomerRequest { reason, ..request }).await.unwrap();
-    }
-
-    async fn erasure_events(&self) -> usize {
+    /// Returns the number of erased identities, and that of the erasure's events.
+    async fn erase(&self, request: EraseCustomerRequest) -> (u32, usize) {
         let event_types = vec!["customer.erased".to_owned()];
-        let list = ListEventsRequest { from_start: true, event_types, ..Default::default() };
-        self.admin.call(list).await.unwrap().events.len()
+        let list = ListEventsRequest { event_types, ..Default::default() };
+        let cursor = self.admin.call(list.clone()).await.unwrap().next_cursor;
+        let reason = "requested".to_owned();
+        let erased = self.admin.call(EraseCustomerRequest { reason, ..request }).await.unwrap();
+        let events = self.admin.call(ListEventsRequest { cursor, ..list }).await.unwrap().events;
+        (erased.identities, events.len())
     }
 
     /// Returns what staff can read about all customers, in lowercase.
@@ -311,14 +311,14 @@ async fn address_is_found_exported_and_erased_however_it_entered() {
         let exported = format!("{:?}", center.export(&address, &match_ids).await);
         assert_eq!(exported.contains(&text), is_covered, "{case}: {exported}");
 
-        let events = center.erasure_events().await;
         let identity = on_any_account(&address);
-        center.erase(EraseCustomerRequest { identity, match_ids, ..Default::default() }).await;
+        let erase = EraseCustomerRequest { identity, match_ids, ..Default::default() };
+        let (_, events) = center.erase(erase).await;
         let left = center.everything().await;
         assert!(!left.contains(&address), "{case}: {left}");
         assert_eq!(left.contains(&text), !is_covered, "{case}: {left}");
         assert_eq!(center.search(&address).await, 0, "{case}");
-        assert!(center.erasure_events().await > events, "{case}");
+        assert!(events > 0, "{case}");
     }
     center.dev.shutdown().await;
 }
@@ -358,10 +358,9 @@ async fn profile_reaches_the_form_that_confirmed_its_address_and_no_other() {
     };
     let mistyped = EraseCustomerRequest { match_ids: vec!["0f".to_owned()], ..erase.clone() };
     assert_eq!(admin.call(mistyped).await.unwrap_err().reason, ErrorReason::FieldInvalid);
-    assert_eq!(admin.call(erase).await.unwrap().identities, 2);
+    assert_eq!(center.erase(erase).await, (2, 2));
     let [left] = <[_; 1]>::try_from(center.tickets().await).unwrap();
     assert_eq!((left.subject.as_str(), left.reply_email.as_str()), ("by-stranger", ""));
-    assert_eq!(center.erasure_events().await, 2);
     center.dev.shutdown().await;
 }
 
