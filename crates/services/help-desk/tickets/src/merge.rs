@@ -207,6 +207,17 @@ impl Edit<'_> {
         let missing = self.policy.settings.fields.iter().filter(is_carried);
         let values = missing.filter_map(|field| merged.fields.get_key_value(&field.key));
 
+        // A visitor confirms an address only for their own identity.
+        let lacks_address = self.ticket.reply_email.is_empty() && !merged.reply_email.is_empty();
+        if lacks_address
+            && self.ticket.is_in_widget()
+            && merged.identity() == self.ticket.identity()
+        {
+            self.ticket.reply_email.clone_from(&merged.reply_email);
+            self.ticket.reach = merged.reach;
+            self.ticket.link_withheld = merged.link_withheld;
+        }
+
         let lacks_level = source.redirects && self.ticket.customer_level.is_empty();
         self.apply(&TicketChanges {
             add_tags: merged.tags.clone(),

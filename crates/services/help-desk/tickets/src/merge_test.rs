@@ -235,7 +235,7 @@ async fn users_of_one_form_stay_two_customers_after_a_merge() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_people_at_one_browser_stay_two_customers_after_a_merge() {
+async fn visitors_address_is_carried_over_and_keeps_two_people_apart_in_a_merge() {
     let fixture = Fixture::start();
     let mut ids = Vec::new();
     for address in [ANN, BOB] {
@@ -252,6 +252,20 @@ async fn two_people_at_one_browser_stay_two_customers_after_a_merge() {
     merge(&fixture, &ids[1], &ids[0]).await.unwrap();
     let entries = fixture.read("root", &ids[0]).await.unwrap().entries;
     assert!(!entries.iter().find(|entry| entry.text == BOB).unwrap().public);
+
+    let without_address = fixture.create(|_| {}).await;
+    let forget = |edit: &mut crate::edit::Edit| {
+        edit.ticket.set_reach(Reach::WidgetOnly);
+        edit.ticket.reply_email.clear();
+        Ok(true)
+    };
+    fixture
+        .service
+        .change_as(crate::edit::Actor::system(), &without_address, forget)
+        .await
+        .unwrap();
+    merge(&fixture, &ids[0], &without_address).await.unwrap();
+    assert_eq!(fixture.ticket(&without_address).await.reply_email, ANN);
 }
 
 #[tokio::test(start_paused = true)]
