@@ -443,6 +443,7 @@ async fn imported_history_does_not_expire() {
 #[tokio::test]
 async fn phone_line_of_another_queue_does_not_lower_the_concurrency() {
     let fixture = Fixture::with_routing(SAMPLE_ROUTING);
+    fixture.edit_routing(|routing| routing.agents.values_mut().for_each(|it| it.capacity = 100));
     for (queue, expected) in [("travel-en", 4.0), ("account-en", 1.0)] {
         let request = v1::GetForecastRequest { queue: queue.to_owned(), ..Default::default() };
         let forecast = fixture.call(&[], request).await.unwrap();
