@@ -39,6 +39,8 @@ const OPEN_PAGE: &str = "open/";
 const FIRST_ENDED_PAGE: &str = "ended";
 /// How long `EraseCustomer` waits for the erasure to complete. It leaves time to say that it continues.
 const ERASURE_WAIT: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration::from_secs(8));
+/// When that wait ends at the latest, if finding the matches has taken long.
+const CALL_TIME_MAX: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration::from_secs(2));
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::EraseCustomerRequest => Box::pin(erase(service, request, call)).await,
@@ -377,6 +379,7 @@ async fn erase(
     let write = service.context.store.write(call, at.cell, &request.request_id, rule);
     let started = Instant::now();
     let response = within_lease(write).await?;
-    service.await_erasure(&at, started + ERASURE_WAIT).await?;
+    let deadline = (Instant::now() + ERASURE_WAIT).min(started + CALL_TIME_MAX);
+    service.await_erasure(&at, deadline).await?;
     Ok(response)
 }
