@@ -21,6 +21,7 @@ use topology::sites::EXTENDED_OUTAGE_AFTER_MS;
 use crate::archive_limits::{PRUNE_WAIT, tiny_archive_options, two_days, two_days_with};
 use crate::archive_repair::{record, sealed_conversation};
 use crate::archiving::{archive_of, archives, evicted, until_complete};
+use crate::channel_failover::until;
 use crate::conversations::{
     WAIT, client_of, formed_with, open_conversation, open_conversation_as, slow_heartbeat_options,
     texts,
@@ -388,23 +389,28 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
 async fn node_that_leaves_a_cell_keeps_none_of_its_text_and_can_rejoin() {
     let env = memory::env(79);
     let options = DevOptions {
+        data: Some("/cluster".into()),
         routing_config: Some(late_site::four_site_config()),
         ..slow_heartbeat_options()
     };
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
     evicted(&dev, &sealed_conversation(&env, &client, &canary(KEPT)).await).await;
-    let files_with_text = async |site: &str| grep(&env, &Path::new("/memory").join(site)).await;
+    let files_with_text = async |site: &str| grep(&env, &Path::new("/cluster").join(site)).await;
     assert_ne!(files_with_text("fra").await, []);
 
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
     until_complete(&archive_of(&late)).await;
-    sleep(Duration::from_secs(15)).await;
+    let log = dev.nodes()[1].wal().group(storage::GroupId(1));
+    let is_removed = async || {
+        let names = env.disk.list(Path::new("/cluster/fra")).await.unwrap();
+        let is_pending = names.iter().any(|name| name.starts_with("left-"));
+        (log.last().is_none() && !is_pending).then_some(())
+    };
+    until("the node has removed the cell", is_removed).await;
     assert_eq!(files_with_text("fra").await, []);
     assert_ne!(files_with_text("sha").await, []);
-    let log = dev.nodes()[1].wal().group(storage::GroupId(1));
-    assert_eq!(log.last(), None);
     assert!(log.vote().is_some());
 
     assign_votes(&env, &dev, ["sha", "iad", "fra"]).await;
