@@ -229,12 +229,11 @@ async fn stop_lasts_until_start() {
 #[tokio::test(start_paused = true)]
 async fn stop_and_start_are_listed_for_a_restore() {
     let node = Fixture::start().await;
-    for (consent, is_opted_out) in [(Consent::Withdrawn, true), (Consent::Given, false)] {
-        node.receive(CHAT, InboundMessage { consent: Some(consent), ..written("ann", "word") })
-            .await;
+    for (text, consent) in [("STOP", Consent::Withdrawn), ("START", Consent::Given)] {
+        node.receive(CHAT, InboundMessage { consent: Some(consent), ..written("ann", text) }).await;
         let scan = service_kit::Scan::prefix(Ending::KIND, service_kit::Order::Id, OptOut::KIND);
         let endings = node.context.store.scan_values::<Ending>(1, scan).await.unwrap();
-        assert_eq!(endings[0].value.is_some(), is_opted_out);
+        assert_eq!(endings[0].value.is_some(), text == "STOP");
     }
 }
 
