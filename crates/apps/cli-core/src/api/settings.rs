@@ -473,7 +473,8 @@ mod tests {
                 "{}",
                 definition.name
             );
-            let write_only = ["request_id", "turn_secret", definition.key.unwrap_or_default()];
+            let key = definition.key.unwrap_or_default();
+            let write_only = ["request_id", "turn_secret", "confirm_backlog", key];
             for field in settings.set.descriptor.input().fields() {
                 let source = record.get_field_by_name(field.name());
                 let is_read = field.kind().as_message() == Some(&record)
