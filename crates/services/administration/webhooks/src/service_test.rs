@@ -373,6 +373,8 @@ async fn removing_a_webhook_deletes_its_secret_and_deliveries() {
     fixture.call(request).await.unwrap();
     fixture.advance(HOUR_MS).await;
     assert_eq!(fixture.records(1).usage_of(Delivery::KIND).records, 0);
-    assert_eq!(Vec::from_iter(fixture.records(0).kinds()), [requests::receipts::KIND]);
+    // The removal itself is recorded, so that a restore repeats it.
+    let kept = ["ending", requests::receipts::KIND, "unlisted_erasures"];
+    assert_eq!(Vec::from_iter(fixture.records(0).kinds()), kept);
     assert_eq!(fixture.received().len(), 100);
 }

@@ -64,7 +64,7 @@ async fn sender_that_an_api_key_can_forge_gets_no_orders_and_links_no_address() 
         code: "123456".to_owned(),
         conversation_id: "c1-1".to_owned(),
     };
-    assert!(fixture.call(confirm.clone()).await.unwrap_err().message.contains("can forge"));
+    assert!(fixture.call(confirm.clone()).await.unwrap_err().message.contains("can be forged"));
 
     // An admin replaces the secrets.
     *fixture.others.1.lock() = false;
