@@ -140,7 +140,10 @@ fn without_site(
     let text = encoding::routing_config_text(active);
     let text = codec::routing_toml::without_site(&text, site, successor);
     let text = text.map_err(|error| vec![error.to_string()])?;
-    match encoding::parse_with_placement(&text, state) {
+
+    // The site may still have nodes, because the retirement removes them before it applies this text.
+    let check = |config: &RoutingConfig| state.replacement_errors(config);
+    match engine_requests::config_diff::parse_with_placement(&text, check) {
         Ok(config) if obstacles.is_empty() => return Ok(Some((config, text))),
         Ok(_) => {}
         Err(errors) => obstacles.extend(errors.iter().map(describe_error)),
