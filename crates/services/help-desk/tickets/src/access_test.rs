@@ -8,6 +8,8 @@ use crate::mail::unproven_id;
 use crate::mail_test::{deliver, mail};
 use crate::v1::{self, CreateTicketRequest, TicketChanges};
 
+const BOB: &str = "bob@example.com";
+
 fn ticket_for(account: &str, customer: &str) -> CreateTicketRequest {
     CreateTicketRequest {
         account: account.to_owned(),
@@ -20,18 +22,18 @@ fn ticket_for(account: &str, customer: &str) -> CreateTicketRequest {
 /// Creates a request of Bob in a queue to which Grace does not belong, and returns its ID.
 async fn foreign_request(fixture: &Fixture, account: &str) -> String {
     let changes = TicketChanges { queue: Some(FOREIGN_QUEUE.to_owned()), ..Default::default() };
-    let request = CreateTicketRequest { changes: Some(changes), ..ticket_for(account, "bob") };
+    let request = CreateTicketRequest { changes: Some(changes), ..ticket_for(account, BOB) };
     fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id
 }
 
 async fn request_visibility(fixture: &Fixture, account: &str) -> RequestVisibility {
-    fixture.service.request_visibility(&staff(GRACE), &address(account, "bob")).await.unwrap()
+    fixture.service.request_visibility(&staff(GRACE), &address(account, BOB)).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn ticket_that_an_agent_creates_does_not_show_its_customer() {
     let fixture = Fixture::start();
-    fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
+    fixture.call(GRACE, ticket_for("web-us", BOB)).await.unwrap();
     assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::NoRequests);
     let id = foreign_request(&fixture, "web-us").await;
     assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::Hidden);
@@ -40,9 +42,9 @@ async fn ticket_that_an_agent_creates_does_not_show_its_customer() {
 
 /// Delivers a mail in Bob's name without proof, and returns its ticket's ID.
 async fn unproven_request(fixture: &Fixture, thread: &str) -> String {
-    let mut envelope = mail("bob", thread, |mail| mail.sender_risk = Some(SenderRisk::Unproven));
+    let mut envelope = mail(BOB, thread, |mail| mail.sender_risk = Some(SenderRisk::Unproven));
     envelope.message_id = unproven_id(thread);
-    deliver(fixture, "bob", thread, envelope).await
+    deliver(fixture, BOB, thread, envelope).await
 }
 
 async fn update(fixture: &Fixture, ticket_id: &str, changes: TicketChanges) {
@@ -60,7 +62,7 @@ async fn unproven_mail_shows_no_hidden_customer_until_they_have_answered() {
     fixture.read(GRACE, &id).await.unwrap();
     assert_eq!(request_visibility(&fixture, "mail-us").await, RequestVisibility::Hidden);
 
-    deliver(&fixture, "bob", "mail:1", mail("bob", "proven", |_| {})).await;
+    deliver(&fixture, BOB, "mail:1", mail(BOB, "proven", |_| {})).await;
     assert_eq!(request_visibility(&fixture, "mail-us").await, RequestVisibility::Visible);
 }
 
@@ -80,7 +82,7 @@ async fn agent_cannot_contact_the_customer_of_another_queue() {
     let fixture = Fixture::start();
     for account in ["web-cn", "web-us"] {
         foreign_request(&fixture, account).await;
-        assert_eq!(fixture.call(GRACE, ticket_for(account, "bob")).await, Err(PermissionDenied));
+        assert_eq!(fixture.call(GRACE, ticket_for(account, BOB)).await, Err(PermissionDenied));
     }
     fixture.call(GRACE, ticket_for("web-cn", "stranger")).await.unwrap();
 }
@@ -125,7 +127,7 @@ async fn ticket_that_an_agent_creates_does_not_prolong_their_access() {
     foreign_request(&fixture, "web-us").await;
     let show = |setting| fixture.configure(move |settings| settings.set_agent_visibility(setting));
     show(v1::AgentVisibility::All).await.unwrap();
-    fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
+    fixture.call(GRACE, ticket_for("web-us", BOB)).await.unwrap();
     show(v1::AgentVisibility::Queues).await.unwrap();
     assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::Hidden);
 }

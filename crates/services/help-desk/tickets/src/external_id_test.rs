@@ -48,7 +48,8 @@ fn count(fixture: &Fixture, kind: &str) -> u64 {
 async fn simultaneous_creations_in_two_cells_make_one_ticket_and_name_it() {
     let fixture = Fixture::start();
     let accounts = ["web-de", "web-us", "mail-de", "mail-us"];
-    let results = join_all(accounts.map(|account| create(&fixture, account, "ann"))).await;
+    let results =
+        join_all(accounts.map(|account| create(&fixture, account, "ann@example.com"))).await;
     let winner = holder(&fixture, "root").await.unwrap();
     assert_eq!(count(&fixture, TicketRecord::KIND), 1);
     let refusals = Vec::from_iter(results.into_iter().filter_map(Result::err));

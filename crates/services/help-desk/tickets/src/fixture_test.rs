@@ -166,8 +166,9 @@ impl Customers for Others {
             let identities = [vec![identity.clone()], claimed.clone()].concat();
             return Ok(Some(CustomerProfile { identities, claimed, ..CustomerProfile::default() }));
         }
-        let merged = ["web-us", "mail-us", "mail-de"].map(|account| address(account, "zoe"));
-        if merged.contains(identity) {
+        let merged =
+            ["web-us", "mail-us", "mail-de"].map(|account| address(account, &identity.customer));
+        if identity.customer.starts_with("zoe") && merged.contains(identity) {
             return Ok(Some(CustomerProfile {
                 level: "gold".to_owned(),
                 identities: merged.into(),

@@ -204,7 +204,9 @@ async fn merge_of_two_customers_shows_neither_the_other() {
     let fixture = Fixture::start();
     let kept = write(&fixture, ANN, "mail:a", "one").await;
     let merged = write(&fixture, BOB, "mail:b", "two").await;
-    let german = fixture.create(|request| request.account = "mail-de".to_owned()).await;
+    let german = fixture
+        .create(|request| (request.account, request.customer) = ("mail-de".into(), ANN.into()))
+        .await;
     assert_eq!(merge(&fixture, &merged, &german).await, Err(ErrorReason::NotAllowed));
     merge(&fixture, &merged, &kept).await.unwrap();
     let entries = fixture.read("root", &kept).await.unwrap().entries;

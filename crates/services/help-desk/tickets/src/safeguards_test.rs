@@ -78,7 +78,7 @@ async fn compensation_limit_covers_all_customers_of_an_agent_for_a_day() {
 
 /// Requests 20.00 for Zoe on a new ticket, and returns true if it needs approval.
 async fn needs_approval(fixture: &Fixture, account: &str) -> bool {
-    let ticket = fixture.requested(account, "zoe");
+    let ticket = fixture.requested(account, "zoe@example.com");
     let request = RequestCompensationRequest {
         ticket_id: ticket.await,
         amount_minor: 2_000,
@@ -118,7 +118,7 @@ async fn compensation_goes_to_a_supervisor_before_the_client_gives_up() {
 #[tokio::test(start_paused = true)]
 async fn ticket_without_a_conversation_takes_the_level_from_the_profile() {
     let fixture = Fixture::start();
-    let id = fixture.create(|request| request.customer = "zoe".to_owned()).await;
+    let id = fixture.create(|request| request.customer = "zoe@example.com".to_owned()).await;
     assert_eq!(fixture.ticket(&id).await.customer_level, "gold");
 }
 
@@ -144,7 +144,11 @@ async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
         let queue = fixture.service.policy().unwrap().default_queue(account);
         fixture.set_queue_staff(&queue, crate::node_test::tiers(&[], &["sam"]));
         let request = EscalateTicketRequest {
-            ticket_id: fixture.create(|request| request.account = account.to_owned()).await,
+            ticket_id: fixture
+                .create(|request| {
+                    (request.account, request.customer) = (account.into(), "ann@example.com".into())
+                })
+                .await,
             reason: "Hard".to_owned(),
             ..Default::default()
         };

@@ -286,7 +286,11 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
 async fn staff_are_limited_by_residency_queue_and_site() {
     let fixture = Fixture::start();
     fixture.set_queue_staff("legal", node_test::private(&[FELIX]));
-    let german = fixture.create(|request| request.account = "mail-de".to_owned()).await;
+    let german = fixture
+        .create(|request| {
+            (request.account, request.customer) = ("mail-de".into(), "ann@example.com".into())
+        })
+        .await;
     let private = fixture
         .create(|request| {
             request.changes = changes(|changes| changes.queue = Some("legal".to_owned()))
@@ -637,12 +641,16 @@ async fn retention_and_erasure_leave_nothing_behind() {
 
     fixture
         .create(|request| {
+            request.customer = "ann@example.com".to_owned();
             (request.account, request.description) =
                 ("mail-us".to_owned(), comment("@sam diary", false))
         })
         .await;
     fixture.pass(0).await;
-    let subject = DataSubject { identity: address("mail-us", "ann"), conversation_ids: Vec::new() };
+    let subject = DataSubject {
+        identity: address("mail-us", "ann@example.com"),
+        conversation_ids: Vec::new(),
+    };
     let mut exported = fixture.service.export(&subject).await.unwrap();
     exported.retain(|(_, value)| value.to_string().contains("diary"));
     assert_eq!(Vec::from_iter(exported.into_iter().map(|(kind, _)| kind)), ["internal_entry"]);

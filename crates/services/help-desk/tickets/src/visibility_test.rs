@@ -120,7 +120,9 @@ fn overflow_gives_a_supervisor_no_further_agents() {
 #[tokio::test(start_paused = true)]
 async fn residency_of_a_removed_account_still_limits_staff() {
     let mut fixture = Fixture::start();
-    let id = fixture.create(|request| request.account = "mail-de".to_owned()).await;
+    let id = fixture
+        .create(|request| (request.account, request.customer) = ("mail-de".into(), ANN.into()))
+        .await;
     fixture.remove_account("mail-de");
     assert_eq!(fixture.read(GRACE, &id).await, Err(ErrorReason::NotFound));
     assert!(fixture.read(FELIX, &id).await.is_ok());

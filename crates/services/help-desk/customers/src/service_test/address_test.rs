@@ -44,8 +44,12 @@ async fn gold_profile_is_the_customer_who_writes_on_whatsapp_and_is_erased_with_
     assert_eq!(fixture.level(REPORTED).await.unwrap(), "gold");
 
     fixture.add_ended(REPORTED);
-    let erase =
-        EraseCustomerRequest { request_id: fixture.id(), customer_id, ..Default::default() };
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id,
+        reason: "Asked".to_owned(),
+        ..Default::default()
+    };
     fixture.call(erase).await.unwrap();
     assert!(fixture.others.0.lock().contains(&"c1-30".to_owned()));
 }
