@@ -4,7 +4,8 @@ use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
 use public_schemas::SCHEMAS;
 
 /// The lists that do not page, by the reason.
-const UNPAGED: [(&str, &str); 5] = [
+const UNPAGED: [(&str, &str); 6] = [
+    ("what one erasure reaches, which an admin must see as a whole", "ListCustomerMatches"),
     (
         "one row for each entry of the routing configuration, or for each member of the staff",
         "ListBots ListChannels ListCoverCandidates ListDevelopmentPlans ListHotlines ListLines \

@@ -45,16 +45,24 @@ pub(crate) struct Match {
     pub(crate) is_confirmed: bool,
     /// False for an identity that is only there so that its address is erased from others' data.
     pub(crate) is_listed: bool,
+    /// True for the profile that a request names. Others leave out the identities that they only claim.
+    has_claims: bool,
 }
 
 impl Match {
     pub(crate) fn of_identity(identity: Address) -> Self {
-        Self { found_as: identity, profile: None, is_confirmed: true, is_listed: true }
+        Self {
+            found_as: identity,
+            profile: None,
+            is_confirmed: true,
+            is_listed: true,
+            has_claims: false,
+        }
     }
 
     pub(crate) fn of_profile(profile: Stored<Profile>) -> Self {
         let first = profile.value.identities().into_iter().next().unwrap_or_default();
-        Self { profile: Some(profile), ..Self::of_identity(first) }
+        Self { profile: Some(profile), has_claims: true, ..Self::of_identity(first) }
     }
 
     /// Returns an ID that stays the same if the identity gets a profile.
@@ -63,14 +71,30 @@ impl Match {
     }
 
     pub(crate) fn identities(&self) -> Vec<Address> {
-        match &self.profile {
-            Some(profile) => profile.value.identities(),
-            None => vec![self.found_as.clone()],
-        }
+        let Some(profile) = &self.profile else {
+            return vec![self.found_as.clone()];
+        };
+        let mut identities = profile.value.identities();
+        identities.retain(|identity| self.has_claims || !self.only_claims(identity));
+        identities
+    }
+
+    /// Returns its identities as staff see them, without former spellings.
+    pub(crate) fn shown_identities(&self) -> Vec<v1::Identity> {
+        let Some(profile) = &self.profile else {
+            let Address { account, customer: address } = self.found_as.clone();
+            return vec![v1::Identity { account, address, verified: false }];
+        };
+        let own = self.identities();
+        let mut shown = profile.value.to_api().identities;
+        shown.retain(|shown| {
+            own.iter().any(|own| own.account == shown.account && own.customer == shown.address)
+        });
+        shown
     }
 
     /// Returns true if its profile has an identity only because it was added without proof.
-    fn only_claims(&self, identity: &Address) -> bool {
+    pub(crate) fn only_claims(&self, identity: &Address) -> bool {
         self.profile.as_ref().is_some_and(|profile| profile.value.only_claims(identity))
     }
 }
@@ -308,11 +332,7 @@ impl Service {
         let tickets = try_join_all(reads).await?.concat();
 
         let profile = found.profile.as_ref().map(|profile| profile.value.to_api());
-        let profile = profile.unwrap_or_else(|| {
-            let Address { account, customer: address } = found.found_as.clone();
-            let identities = vec![v1::Identity { account, address, verified: false }];
-            v1::Customer { identities, ..v1::Customer::default() }
-        });
+        let profile = profile.unwrap_or_default();
         let in_tickets = tickets.iter().map(|ticket| ticket.customer_name.clone());
         let mut names = profile.details.map(|details| details.name).into_iter().chain(in_tickets);
         let listed = tickets.iter().take(tickets_max).map(|ticket| v1::MatchedTicket {
@@ -323,7 +343,7 @@ impl Service {
             match_id: found.id(),
             customer_id: profile.customer_id,
             name: names.find(|name| !name.is_empty()).unwrap_or_default(),
-            identities: profile.identities,
+            identities: found.shown_identities(),
             confirmed: found.is_confirmed,
             tickets: listed.collect(),
             has_more_tickets: tickets.len() > tickets_max,

@@ -187,13 +187,12 @@ impl Service {
         }
     }
 
-    /// Returns the identities that the matches' profiles have without proof, apart from those whose
+    /// Returns the identities that the named profile has without proof, apart from those whose
     /// address the request covers anyway.
     pub(crate) fn claims_in(&self, matches: &Matches) -> Vec<Address> {
         let mut claims = Vec::new();
-        for profile in matches.all.iter().filter_map(|found| found.profile.as_ref()) {
-            let identities = profile.value.identities().into_iter();
-            claims.extend(identities.filter(|identity| profile.value.only_claims(identity)));
+        for found in &matches.all {
+            claims.extend(found.identities().into_iter().filter(|own| found.only_claims(own)));
         }
         let is_followed = |address: String| matches.addresses.contains(&address);
         claims.retain(|identity| !self.address_in(identity).is_some_and(is_followed));
@@ -324,10 +323,7 @@ impl Service {
         let matches = self.chosen_matches(target, &request.match_ids, call).await?;
         self.check_claims_unused(&matches).await?;
         let listed = matches.all.iter().filter(|found| found.is_listed);
-        let count = |found: &Match| {
-            found.profile.as_ref().map_or(1, |read| read.value.current_members().count())
-        };
-        let mut identities = listed.map(count).sum::<usize>() as u32;
+        let mut identities: u32 = listed.map(|found| found.shown_identities().len() as u32).sum();
         if let Target::Identity(identity, _) = target {
             let spellings = self.context.spellings(identity).into_iter();
             let has_data = try_join_all(spellings.map(|spelling| self.has_data(spelling))).await?;

@@ -923,6 +923,28 @@ async fn profile_that_only_claims_an_erased_address_keeps_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn profile_that_an_address_leads_to_leaves_out_what_it_only_claims() {
+    let fixture = Fixture::new();
+    let ann = fixture.id_of("c1-2").await;
+    fixture.add(Role::Agent, &ann, identity("web-us:eve", false)).await.unwrap();
+    let identity = Some(IdentityKey { account: String::new(), address: at(MAIL).customer });
+
+    let export = ExportCustomerRequest { identity: identity.clone(), ..Default::default() };
+    let exported = fixture.call(export).await.unwrap().conversations;
+    assert_eq!(Vec::from_iter(exported.iter().map(|found| &found.conversation_id)), ["c1-2"]);
+
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        reason: "request 14".to_owned(),
+        identity,
+        ..Default::default()
+    };
+    assert_eq!(fixture.call(erase).await.unwrap().identities, 1);
+    assert!(fixture.get(MAIL).await.is_err());
+    assert!(!fixture.others.0.lock().contains(&"c1-3".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn erasure_of_an_unknown_identity_reports_that_nothing_was_found() {
     let fixture = Fixture::new();
     fixture.context.links.personal_data.lock().clear();
