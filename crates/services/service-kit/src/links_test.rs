@@ -83,7 +83,7 @@ fn wiring(service: &str, code: &str) -> Wiring {
         let after = rest.trim_start_matches(|next: char| next.is_alphanumeric() || next == '_');
         let link = rest.strip_suffix(after).unwrap().to_owned();
         if field_trait(&link, "Link").is_some() || field_trait(&link, "Hook").is_some() {
-            if after.trim_start_matches(')').starts_with(".set(") {
+            if after.trim_start_matches(')').starts_with(".set") {
                 wiring.provided.insert(link);
             } else {
                 wiring.used.insert(link);

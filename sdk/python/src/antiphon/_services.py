@@ -231,6 +231,8 @@ class CustomerService(Service[C]):
     """Not stable: it can change in any release."""
     set_crm_settings = Unary("SetCrmSettings", api.SetCrmSettingsRequest, api.SetCrmSettingsResponse)
     """Not stable: it can change in any release."""
+    list_customer_matches = Unary("ListCustomerMatches", api.ListCustomerMatchesRequest, api.ListCustomerMatchesResponse, repeatable=True)
+    """Not stable: it can change in any release."""
 
 class IncidentService(Service[C]):
     _name = "antiphon.incidents.v1.IncidentService"
@@ -423,6 +425,7 @@ class WebhookService(Service[C]):
     test_webhook = Unary("TestWebhook", api.TestWebhookRequest, api.TestWebhookResponse)
     list_failed_deliveries = Unary("ListFailedDeliveries", api.ListFailedDeliveriesRequest, api.ListFailedDeliveriesResponse, repeatable=True)
     replay_deliveries = Unary("ReplayDeliveries", api.ReplayDeliveriesRequest, api.ReplayDeliveriesResponse)
+    discard_deliveries = Unary("DiscardDeliveries", api.DiscardDeliveriesRequest, api.DiscardDeliveriesResponse)
     remove_webhook = Unary("RemoveWebhook", api.RemoveWebhookRequest, api.RemoveWebhookResponse)
 
 class AddressService(Service[C]):

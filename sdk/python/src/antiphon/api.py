@@ -110,7 +110,7 @@ ProblemCause = Literal["PROBLEM_CAUSE_UNSPECIFIED", "PROBLEM_CAUSE_UNKNOWN_HOST"
     "PROBLEM_CAUSE_OAUTH_REQUIRED", "PROBLEM_CAUSE_SIGN_IN_BLOCKED", "PROBLEM_CAUSE_MAILBOX_FULL",
     "PROBLEM_CAUSE_WEBHOOK_SECRET", "PROBLEM_CAUSE_WEBHOOK_SIGNATURE", "PROBLEM_CAUSE_VERIFY_TOKEN",
     "PROBLEM_CAUSE_ENCRYPTION_KEY", "PROBLEM_CAUSE_CLOCK", "PROBLEM_CAUSE_NOT_SUBSCRIBED",
-    "PROBLEM_CAUSE_WEBHOOK_ADDRESS", "PROBLEM_CAUSE_POLL_CONFLICT"]
+    "PROBLEM_CAUSE_WEBHOOK_ADDRESS", "PROBLEM_CAUSE_POLL_CONFLICT", "PROBLEM_CAUSE_WEBHOOK_RETRIES"]
 WebhookState = Literal["WEBHOOK_STATE_UNSPECIFIED", "WEBHOOK_STATE_NOTHING_YET",
     "WEBHOOK_STATE_WORKING", "WEBHOOK_STATE_DOUBTFUL", "WEBHOOK_STATE_BROKEN"]
 CheckSubject = Literal["CHECK_SUBJECT_UNSPECIFIED", "CHECK_SUBJECT_SENDING",
@@ -160,7 +160,7 @@ ImportState = Literal["IMPORT_STATE_UNSPECIFIED", "IMPORT_STATE_COUNTING", "IMPO
     "IMPORT_STATE_IMPORTING", "IMPORT_STATE_DONE", "IMPORT_STATE_FAILED", "IMPORT_STATE_CANCELED"]
 ItemKind = Literal["ITEM_KIND_UNSPECIFIED", "ITEM_KIND_STAFF", "ITEM_KIND_CUSTOMER",
     "ITEM_KIND_THREAD", "ITEM_KIND_MESSAGE", "ITEM_KIND_FILE", "ITEM_KIND_CANNED_REPLY",
-    "ITEM_KIND_ARTICLE"]
+    "ITEM_KIND_ARTICLE", "ITEM_KIND_OPT_OUT", "ITEM_KIND_BLOCK", "ITEM_KIND_ERASURE"]
 SkipReason = Literal["SKIP_REASON_UNSPECIFIED", "SKIP_REASON_ERASED", "SKIP_REASON_EXPIRED",
     "SKIP_REASON_INVALID", "SKIP_REASON_UNAVAILABLE", "SKIP_REASON_UNSUPPORTED",
     "SKIP_REASON_INCOMPLETE"]
@@ -728,6 +728,7 @@ class GetStatusResponse(Model):
     wall_ms: int = 0
     abandoned_cells: Sequence[AbandonedCell] = ()
     notes: Sequence[str] = ()
+    service_problems: Sequence[str] = ()
     retirement: Retirement = UNSET
 
 class AbandonedCell(Model):
@@ -758,6 +759,7 @@ class NodeView(Model):
     unconfirmed_wall_ms: int = 0
     cannot_restart: bool = False
     copying: CopyProgress = UNSET
+    service_problems: Sequence[str] = ()
 
 class CopyProgress(Model):
     groups: int = 0
@@ -888,6 +890,7 @@ class CheckRoutingConfigResponse(Model):
     differences: Sequence[RoutingConfigDifference] = ()
     differences_omitted: int = 0
     warnings: Sequence[str] = ()
+    removed_agents: Sequence[str] = ()
 
 class ApplyRoutingConfigRequest(Model):
     request_id: str = ""
@@ -896,6 +899,7 @@ class ApplyRoutingConfigRequest(Model):
     dry_run: bool = False
     requested_by: str = ""
     renamed_sites: Mapping[str, str] = EMPTY
+    move_tickets: Mapping[str, str] = EMPTY
 
 class ApplyRoutingConfigResponse(Model):
     version: int = 0
@@ -924,6 +928,7 @@ class RevertRoutingConfigRequest(Model):
     to_version: int = 0
     expected_version: int = 0
     requested_by: str = ""
+    move_tickets: Mapping[str, str] = EMPTY
 
 class RevertRoutingConfigResponse(Model):
     version: int = 0
@@ -1180,6 +1185,7 @@ class RemoveNodeRequest(Model):
     node: str = ""
     successor: str = ""
     requested_by: str = ""
+    accept_data_loss: bool = False
 
 class RemoveNodeResponse(Model):
     replacements: Sequence[VoterReplacement] = ()
@@ -1357,6 +1363,7 @@ class OpenRequest(Model):
     thread: str = ""
     outgoing_call: bool = False
     verified: bool = False
+    consent: str = ""
 
 class OpenResponse(Model):
     conversation_id: str = ""
@@ -2939,6 +2946,7 @@ class RequestCallbackRequest(Model):
     language: str = ""
     account: str = ""
     customer: str = ""
+    consent: str = ""
 
 class RequestCallbackResponse(Model):
     conversation_id: str = ""
@@ -3427,6 +3435,7 @@ class CoachingSettings(Model):
     ranked_from_handled: int = 0
     board_places: int = 0
     time_zone: str = ""
+    last_month: str = ""
 
 class ScorecardResult(Model):
     value: float = 0.0
@@ -3693,6 +3702,20 @@ class MergedCustomer(Model):
     name: str = ""
     merged_wall_ms: int = 0
 
+class CustomerMatch(Model):
+    match_id: str = ""
+    customer_id: str = ""
+    name: str = ""
+    identities: Sequence[Identity] = ()
+    confirmed: bool = False
+    tickets: Sequence[MatchedTicket] = ()
+    has_more_tickets: bool = False
+    conversation_count: int = 0
+
+class MatchedTicket(Model):
+    ticket_id: str = ""
+    subject: str = ""
+
 class ImportError(Model):
     line: int = 0
     message: str = ""
@@ -3732,6 +3755,7 @@ class SearchCustomersResponse(Model):
     customers: Sequence[Customer] = ()
     next_page_token: str = ""
     missing_cells: Sequence[str] = ()
+    address_matches: Sequence[CustomerMatch] = ()
 
 class CreateCustomerRequest(Model):
     request_id: str = ""
@@ -3856,23 +3880,35 @@ class SetCrmSettingsResponse(Model):
     endpoints: Sequence[CrmEndpoint] = ()
     revision: int = 0
 
+class ListCustomerMatchesRequest(Model):
+    customer_id: str = ""
+    identity: IdentityKey = UNSET
+
+class ListCustomerMatchesResponse(Model):
+    matches: Sequence[CustomerMatch] = ()
+    other_ticket_ids: Sequence[str] = ()
+
 class ExportCustomerRequest(Model):
     customer_id: str = ""
     page_token: str = ""
     identity: IdentityKey = UNSET
     page_size: int = 0
+    match_ids: Sequence[str] = ()
 
 class ExportCustomerResponse(Model):
     customer: Customer = UNSET
     conversations: Sequence[ConversationSummary] = ()
     next_page_token: str = ""
     records_json: str = ""
+    internal_records_json: str = ""
+    internal_message_ids: Sequence[str] = ()
 
 class EraseCustomerRequest(Model):
     request_id: str = ""
     customer_id: str = ""
     reason: str = ""
     identity: IdentityKey = UNSET
+    match_ids: Sequence[str] = ()
 
 class EraseCustomerResponse(Model):
     identities: int = 0
@@ -4151,6 +4187,8 @@ class GetForecastSettingsRequest(Model):
 class GetForecastSettingsResponse(Model):
     settings: ForecastSettings = UNSET
     revision: int = 0
+    imported_days: int = 0
+    imported_deferred_days: int = 0
 
 class SetForecastSettingsRequest(Model):
     request_id: str = ""
@@ -4168,6 +4206,7 @@ class ImportForecastHistoryRequest(Model):
     csv: str = ""
     replace: bool = False
     deferred: bool = False
+    delete_only: bool = False
 
 class ImportForecastHistoryResponse(Model):
     days: int = 0
@@ -4517,6 +4556,7 @@ class KeyStatus(Model):
     oldest_accepted_key_id: int = 0
     outdated_secrets: int = 0
     pending_nodes: Sequence[str] = ()
+    retirement_wall_ms: int = 0
 
 class AddSiteRequest(Model):
     request_id: str = ""
@@ -5281,6 +5321,7 @@ class NodePurgeStatus(Model):
     completed: int = 0
     is_reachable: bool = False
     waiting_for: str = ""
+    lacks_space: bool = False
 
 class SimulatedMessage(Model):
     id: str = ""
@@ -5719,6 +5760,7 @@ class SetRulesRequest(Model):
     request_id: str = ""
     rules: Sequence[Rule] = ()
     revision: int = 0
+    confirm_backlog: bool = False
 
 class SetRulesResponse(Model):
     rules: Sequence[Rule] = ()
@@ -5848,6 +5890,7 @@ class Ticket(Model):
     customer_read_sequence: int = 0
     reach: Reach = "REACH_UNSPECIFIED"
     reply_email: str = ""
+    link_withheld: bool = False
     undelivered: bool = False
     spam: bool = False
     customer_tags: Sequence[str] = ()
@@ -5953,6 +5996,7 @@ class TicketEntry(Model):
     edited_wall_ms: int = 0
     deleted: bool = False
     recorded_by: str = ""
+    public_elsewhere: bool = False
 
 class NewComment(Model):
     text: str = ""
@@ -6423,6 +6467,7 @@ class TicketBacklog(Model):
 class GetTicketBacklogResponse(Model):
     backlog: TicketBacklog = UNSET
     missing_cells: Sequence[str] = ()
+    without_agent: Mapping[str, int] = EMPTY
 
 class SaveTicketViewRequest(Model):
     request_id: str = ""
@@ -6545,7 +6590,8 @@ class CustomerEmail(Model):
     available: bool = False
     link_withheld: bool = False
 
-class GetMyEmailRequest(Model): ...
+class GetMyEmailRequest(Model):
+    ticket_id: str = ""
 
 class GetMyEmailResponse(Model):
     email: CustomerEmail = UNSET
@@ -6554,6 +6600,8 @@ class SetMyEmailRequest(Model):
     request_id: str = ""
     address: str = ""
     language: str = ""
+    ticket_id: str = ""
+    conversation_id: str = ""
 
 class SetMyEmailResponse(Model):
     email: CustomerEmail = UNSET
@@ -7081,6 +7129,17 @@ class ReplayDeliveriesResponse(Model):
     more: bool = False
     missing_cells: Sequence[str] = ()
 
+class DiscardDeliveriesRequest(Model):
+    request_id: str = ""
+    webhook_id: str = ""
+    event_id: str = ""
+    all: bool = False
+
+class DiscardDeliveriesResponse(Model):
+    discarded: int = 0
+    more: bool = False
+    missing_cells: Sequence[str] = ()
+
 class RemoveWebhookRequest(Model):
     request_id: str = ""
     webhook_id: str = ""
@@ -7092,6 +7151,7 @@ class WidgetSettings(Model):
     allowed_origins: Sequence[str] = ()
     appearance: WidgetAppearance = UNSET
     help_center: bool = False
+    mailbox: str = ""
 
 class WidgetAppearance(Model):
     color: str = ""
@@ -7143,6 +7203,7 @@ class GetWidgetResponse(Model):
     opens_wall_ms: int = 0
     site: str = ""
     bot_available: bool = False
+    upgraded: bool = False
 
 class GetWidgetSettingsRequest(Model):
     account: str = ""
@@ -7150,6 +7211,8 @@ class GetWidgetSettingsRequest(Model):
 class GetWidgetSettingsResponse(Model):
     settings: WidgetSettings = UNSET
     revision: int = 0
+    mailboxes: Sequence[str] = ()
+    needs_mailbox: bool = False
 
 class SetWidgetSettingsRequest(Model):
     request_id: str = ""

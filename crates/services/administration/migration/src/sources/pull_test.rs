@@ -89,7 +89,10 @@ pub(super) fn node(owners: &Arc<Owners>) -> ServiceContext {
     let links = &context.links;
     let portable: Arc<dyn Portable> = owners.clone();
     links.portable_articles.set(&portable);
+    links.portable_blocks.set(&portable);
     links.portable_customers.set(&portable);
+    links.portable_erasures.set(&portable);
+    links.portable_opt_outs.set(&portable);
     links.portable_replies.set(&portable);
     links.portable_threads.set(&portable);
     links.channels.set(&(owners.channels.clone() as Arc<dyn Channels>));
