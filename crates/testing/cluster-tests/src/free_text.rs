@@ -66,6 +66,8 @@ const EXEMPT: &[&str] = &[
     "OpenRequest.attributes.name",
     "OpenRequest.attributes.value",
     "ReassignAgentRequest.skills.key",
+    // This must match the text in a widget's settings.
+    "OpenRequest.consent",
     // This needs a halted cell, and is read back in `skip_entry`.
     "SkipEntryRequest.reason",
     // This needs a caller with an agent, and is read back in the tests of `cell-handlers`.

@@ -66,7 +66,7 @@ async fn logout_ends_all_tokens_of_one_device_and_none_of_another() {
 
 #[tokio::test]
 async fn token_that_names_no_session_ends_too() {
-    let node = node_with_identity_secret().await;
+    let node = crate::tokens_test::node_with_former_identity_secret().await;
     let signed = |expires_wall_ms| {
         let (account, customer) = ("web".to_owned(), "jo".to_owned());
         let visitor = Visitor { account, customer, verified: true, ..Visitor::default() };

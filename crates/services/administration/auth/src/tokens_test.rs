@@ -201,12 +201,18 @@ async fn verified_tokens_end_when_the_identity_secret_is_replaced_or_deleted() {
     }
 }
 
-#[tokio::test]
-async fn token_of_the_previous_release_works_until_its_secret_is_replaced() {
+/// Starts a node whose identity secret is as 0.3.0 has stored it.
+pub(crate) async fn node_with_former_identity_secret() -> Node {
     let node = Node::start(1, false).await;
     let mut writes = service_kit::Transaction::default();
     writes.put(&node.context.vault.seal("secret/identity-web", SECRET.as_bytes()));
     node.context.store.commit(service_kit::CONTROL_GROUP, writes).await.unwrap();
+    node
+}
+
+#[tokio::test]
+async fn token_of_the_previous_release_works_until_its_secret_is_replaced() {
+    let node = node_with_former_identity_secret().await;
     let visitor = Visitor {
         account: "web".into(),
         customer: "jo".into(),

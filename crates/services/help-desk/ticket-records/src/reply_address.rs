@@ -104,7 +104,7 @@ impl ReplyAddress {
 
     /// Returns when the last link expires, or `None` if the record is needed for longer.
     pub(crate) fn last_link_expiry_ms(&self) -> Option<u64> {
-        if self.linked().iter().any(|linked| linked.is_confirmed) {
+        if self.linked().iter().any(|linked| linked.link_expires_wall_ms == 0) {
             return None;
         }
         let others = self.others.iter().map(|other| other.link_expires_wall_ms);

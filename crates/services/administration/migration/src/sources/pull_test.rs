@@ -173,17 +173,21 @@ async fn import_continues_after_each_restart_and_then_deletes_its_token() {
 }
 
 #[tokio::test]
-async fn import_without_an_account_goes_to_an_email_channel() {
+async fn import_without_an_account_goes_to_the_only_connected_mailbox() {
     let fake = Fake::start(answer).await;
-    let context = node(&Arc::new(Owners::default()));
+    let owners = Arc::new(Owners::default());
+    let context = node(&owners);
+    let request = v1::StartImportRequest { account: String::new(), ..start_request(&fake, TOKEN) };
+    let mailbox = service_kit::ChannelInfo { is_email: true, ..Default::default() };
+    for account in ["mail-de", "mail-us"] {
+        owners.channels.accounts.lock().insert(account.to_owned(), mailbox.clone());
+    }
+    assert_eq!(call(&context, request.clone()).await.unwrap_err().metadata["field"], "account");
+
+    owners.channels.accounts.lock().remove("mail-de");
     for dry_run in [true, false] {
-        let request = v1::StartImportRequest {
-            account: String::new(),
-            dry_run,
-            ..start_request(&fake, TOKEN)
-        };
-        let import = call(&context, request).await.unwrap().import.unwrap();
-        assert_eq!(context.channel_account(&import.account).unwrap().channel.as_str(), "email");
+        let request = v1::StartImportRequest { dry_run, ..request.clone() };
+        assert_eq!(call(&context, request).await.unwrap().import.unwrap().account, "mail-us");
     }
 }
 
