@@ -66,12 +66,13 @@ impl Company {
 
     /// Applies a configuration, and waits until every replica uses it.
     async fn apply(&self, toml: String) {
+        self.apply_request(api::ApplyRoutingConfigRequest { toml, ..Default::default() }).await;
+    }
+
+    async fn apply_request(&self, request: api::ApplyRoutingConfigRequest) {
         let active = self.admin.call(api::GetRoutingConfigRequest::default()).await.unwrap();
-        let request = api::ApplyRoutingConfigRequest {
-            toml,
-            expected_version: active.version,
-            ..Default::default()
-        };
+        let request =
+            api::ApplyRoutingConfigRequest { expected_version: active.version, ..request };
         let applied = self.admin.call(request).await.unwrap();
         assert!(applied.version > active.version, "{applied:?}");
         let adopted = async || {
@@ -223,7 +224,12 @@ async fn first_conversation_after_a_move_has_the_level_of_its_customer() {
 async fn data_is_found_after_its_queue_is_renamed() {
     let company = Company::start(8806).await;
     let visitor = company.visitor().await;
-    company.apply(config_at("fra").replace("account-en", "support-en")).await;
+    let rename = api::ApplyRoutingConfigRequest {
+        toml: config_at("fra").replace("account-en", "support-en"),
+        move_tickets: [("account-en".to_owned(), "support-en".to_owned())].into(),
+        ..Default::default()
+    };
+    company.apply_request(rename).await;
     company.assert_found(&visitor).await;
     let filter = Some(tickets::v1::TicketFilter::default());
     let listed = company.admin.call(ListTicketsRequest { filter, ..Default::default() }).await;

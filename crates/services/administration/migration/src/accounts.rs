@@ -24,7 +24,8 @@ const NAMES_PER_COMMIT: usize = 500;
 /// A queue that an import adds.
 pub(crate) struct NewQueue {
     pub(crate) id: String,
-    pub(crate) is_private: bool,
+    /// The members of a private queue. `None` for one that every agent serves.
+    pub(crate) private_to: Option<Vec<String>>,
 }
 
 impl Service {
@@ -92,7 +93,7 @@ impl Service {
         let mut accounts = header.accounts;
         accounts.retain(|account| import.account.is_empty() && !self.has_account(&account.id));
         let missing = header.queues.into_iter().filter(|id| !self.has_queue(id));
-        let queues = Vec::from_iter(missing.map(|id| NewQueue { id, is_private: false }));
+        let queues = Vec::from_iter(missing.map(|id| NewQueue { id, private_to: None }));
         if !accounts.is_empty() || !queues.is_empty() {
             let stand_in = self.add_to_routing(&accounts, &queues, import.dry_run).await?;
             if import.dry_run && !accounts.is_empty() {
@@ -140,8 +141,8 @@ impl Service {
         Ok(if is_dry { stand_in } else { id })
     }
 
-    /// Adds accounts that are connected to nothing, and queues without members. Returns the
-    /// account whose site and queue the new accounts get.
+    /// Adds accounts that are connected to nothing, and queues. Returns the account whose
+    /// site and queue the new accounts get.
     pub(crate) async fn add_to_routing(
         &self,
         accounts: &[Account],
@@ -180,8 +181,8 @@ impl Service {
         }
         for queue in queues {
             toml.push_str(&format!("\n[queue.{}]\n", json!(queue.id)));
-            if queue.is_private {
-                toml.push_str("private = true\n");
+            if let Some(members) = &queue.private_to {
+                toml.push_str(&format!("private = true\nmembers = {}\n", json!(members)));
             }
         }
         let request = ApplyRoutingConfigRequest {

@@ -1,11 +1,11 @@
 //! Keeps the tickets of departments private, in an export of data format 6.
 //!
 //! That format had departments besides queues, and its export does not say which were private. Each
-//! therefore becomes a private queue, until an admin gives it members or opens it.
+//! therefore becomes a private queue of the admins, until they add members or open it.
 
 use std::collections::BTreeSet;
 
-use proto_api::v1::Refusal;
+use proto_api::v1::{Refusal, Role};
 use service_kit::portable::Item;
 
 use crate::Service;
@@ -31,12 +31,19 @@ impl Service {
             let former = std::mem::replace(&mut thread.queue, queue);
             thread.fields.entry("former_queue".to_owned()).or_insert(former);
         }
-
-        let queues =
-            Vec::from_iter(missing.into_iter().map(|id| NewQueue { id, is_private: true }));
-        if !queues.is_empty() {
-            self.add_to_routing(&[], &queues, is_dry).await?;
+        if missing.is_empty() {
+            return Ok(());
         }
-        Ok(())
+
+        // A private queue needs a member, and admins see every ticket anyway.
+        let mut admins = Vec::new();
+        for user in self.context.links.people.get()?.everyone()? {
+            if user.role == Role::Admin {
+                admins.push(if user.agent.is_empty() { user.name } else { user.agent });
+            }
+        }
+        let new_queue = |id| NewQueue { id, private_to: Some(admins.clone()) };
+        let queues = Vec::from_iter(missing.into_iter().map(new_queue));
+        self.add_to_routing(&[], &queues, is_dry).await.map(drop)
     }
 }
