@@ -229,10 +229,13 @@ pub fn note(current: &api::GetBackupSettingsResponse) -> Option<String> {
     let settings = current.settings.as_ref()?;
     let note = if settings.destination.is_none() {
         "nothing is backed up; to start hourly backups: antiphon backup configure --to DIR"
-    } else if settings.interval_ms == 0 {
-        "no backups are scheduled; to change that: antiphon backup configure --every 1h"
-    } else {
+    } else if settings.interval_ms != 0 {
         return None;
+    } else if settings.keep_daily == 0 {
+        // Without daily ones, the hourly backups would replace all earlier ones within a day.
+        "no backups are scheduled; to change that: antiphon backup configure --every 1h --keep-daily 7"
+    } else {
+        "no backups are scheduled; to change that: antiphon backup configure --every 1h"
     };
     Some(note.to_owned())
 }
@@ -519,4 +522,21 @@ async fn resume(conn: &CliConnection, args: ResumeArgs) -> Result<(), CliError> 
     let done = "channels, webhooks and scheduled backups are running";
     conn.submit(api::ResumeOutboundRequest::default(), done).await?;
     warn_about_absent_writers(conn).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proposed_schedule_keeps_daily_backups() {
+        let unscheduled = |keep_daily| {
+            let destination = Some(api::Destination::default());
+            let settings = api::BackupSettings { destination, keep_daily, ..Default::default() };
+            let settings = Some(settings);
+            note(&api::GetBackupSettingsResponse { settings, ..Default::default() }).unwrap()
+        };
+        assert!(unscheduled(0).ends_with("--every 1h --keep-daily 7"));
+        assert!(unscheduled(30).ends_with("--every 1h"));
+    }
 }
