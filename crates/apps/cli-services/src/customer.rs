@@ -81,6 +81,10 @@ async fn erase_records(conn: &CliConnection, args: &EraseArgs) -> Result<Exit, C
     if !others.is_empty() {
         eprintln!("Only the address and its own mails are erased from: {}", others.join(", "));
     }
+    let left_out = selection.left_out();
+    if !left_out.is_empty() {
+        eprintln!("Matches that you do not include keep their requests, and lose the address.");
+    }
     let customer = &args.selection.customer;
     let question = format!("Permanently erase all data of {customer}?");
     Terminal::detect().confirm(&question, args.yes)?;
@@ -92,12 +96,22 @@ async fn erase_records(conn: &CliConnection, args: &EraseArgs) -> Result<Exit, C
         match_ids: selection.match_ids,
         reason: args.reason.clone(),
     };
-    if !selection.customer_id.is_empty() {
-        return conn.submit(request, &format!("erased {}", selection.customer_id)).await;
+    let exit = if selection.customer_id.is_empty() {
+        conn.show(request, |erased| match erased.identities {
+            0 if left_out.is_empty() => {
+                eprintln!("found nothing about {customer}; check the account and the address");
+            }
+            0 => eprintln!("erased only the address {customer}"),
+            _ => eprintln!("erased {customer}"),
+        })
+        .await?
+    } else {
+        conn.submit(request, &format!("erased {}", selection.customer_id)).await?
+    };
+
+    // The address no longer leads to them, so `--include` would now be refused.
+    for name in &left_out {
+        eprintln!("kept {name}; to erase it too, run the command with that name");
     }
-    conn.show(request, |erased| match erased.identities {
-        0 => eprintln!("found nothing about {customer}; check the account and the address"),
-        _ => eprintln!("erased {customer}"),
-    })
-    .await
+    Ok(exit)
 }

@@ -99,12 +99,25 @@ fn describe_match(found: &api::CustomerMatch) -> String {
 }
 
 impl Selection {
+    fn includes(&self, found: &api::CustomerMatch) -> bool {
+        found.confirmed || self.match_ids.contains(&found.match_id)
+    }
+
+    /// Returns an argument for each match that is not included, which names it without the address.
+    pub(super) fn left_out(&self) -> Vec<String> {
+        let name = |found: &api::CustomerMatch| match found.identities.first() {
+            Some(first) if found.customer_id.is_empty() => {
+                format!("{}:{}", first.account, first.address.escape_debug())
+            }
+            _ => found.customer_id.clone(),
+        };
+        self.listed.matches.iter().filter(|found| !self.includes(found)).map(name).collect()
+    }
+
     /// Lists the matches that are included, such as `erased`, and then those that are not.
     pub(super) fn describe(&self, participle: &str) -> String {
-        let is_included = |found: &&api::CustomerMatch| {
-            found.confirmed || self.match_ids.contains(&found.match_id)
-        };
-        let (included, left): (Vec<_>, Vec<_>) = self.listed.matches.iter().partition(is_included);
+        let (included, left): (Vec<_>, Vec<_>) =
+            self.listed.matches.iter().partition(|found| self.includes(found));
 
         let mut text = String::new();
         if !included.is_empty() {
@@ -119,5 +132,33 @@ impl Selection {
             text += &format!("    to include it: --include {}\n", found.match_id);
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn match_that_is_left_out_is_named_without_the_address() {
+        let found = |id: &str, customer_id: &str, confirmed: bool| api::CustomerMatch {
+            match_id: id.to_owned(),
+            customer_id: customer_id.to_owned(),
+            identities: vec![api::Identity {
+                account: "web".to_owned(),
+                address: format!("anonymous:{id}"),
+                verified: false,
+            }],
+            confirmed,
+            ..api::CustomerMatch::default()
+        };
+        let mut selection = Selection { match_ids: vec!["b".to_owned()], ..Selection::default() };
+        selection.listed.matches = vec![
+            found("a", "", true),
+            found("b", "", false),
+            found("c", "", false),
+            found("d", "cus_1", false),
+        ];
+        assert_eq!(selection.left_out(), ["web:anonymous:c", "cus_1"]);
     }
 }
