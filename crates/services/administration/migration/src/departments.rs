@@ -11,6 +11,9 @@ use service_kit::portable::Item;
 use crate::Service;
 use crate::accounts::NewQueue;
 
+/// The member of a new queue in a cluster that has no admin yet. No user can have this name.
+const NO_MEMBER: &str = "system:import";
+
 impl Service {
     /// Moves each thread that has a department to that department's queue, and adds missing queues.
     pub(crate) async fn place_departments(
@@ -42,6 +45,10 @@ impl Service {
                 admins.push(if user.agent.is_empty() { user.name } else { user.agent });
             }
         }
+        if admins.is_empty() {
+            admins.push(NO_MEMBER.to_owned());
+        }
+
         let new_queue = |id| NewQueue { id, private_to: Some(admins.clone()) };
         let queues = Vec::from_iter(missing.into_iter().map(new_queue));
         self.add_to_routing(&[], &queues, is_dry).await.map(drop)
