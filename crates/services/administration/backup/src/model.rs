@@ -305,14 +305,24 @@ pub(crate) fn retained(
     kept.extend(catalog.iter().find(is_flawless).map(|entry| entry.id()));
     kept.extend(catalog.iter().filter(|entry| entry.is_verifying()).map(|entry| entry.id()));
     let mut days = retained_days(catalog, settings.keep_daily as usize, now_ms);
+    let recent_since_ms = now_ms.saturating_sub(u64::from(settings.keep_daily) * DAY_MS);
     let mut complete = 0;
+    let mut requested = 0;
     let mut failed = 0;
     for backup in catalog.iter().map(|entry| entry.facts()) {
         let is_kept = match backup.state() {
             BackupState::Complete => {
                 complete += 1;
                 let is_last_of_day = days.remove(&(backup.started_wall_ms / DAY_MS));
-                complete <= settings.keep_last.max(1) || is_last_of_day
+
+                // The schedule must not push out a backup that someone made before a risky change.
+                let is_requested = !backup.requested_by.is_empty();
+                requested += u32::from(is_requested);
+                let is_spared = is_requested
+                    && requested <= settings.keep_last
+                    && backup.started_wall_ms > recent_since_ms;
+
+                complete <= settings.keep_last.max(1) || is_last_of_day || is_spared
             }
             BackupState::Failed => {
                 failed += 1;

@@ -576,6 +576,20 @@ async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn requested_backup_outlasts_the_scheduled_ones_for_the_days_that_are_kept() {
+    let settings =
+        v1::BackupSettings { interval_ms: 6 * HOUR_MS, keep_last: 1, keep_daily: 2, ..settings() };
+    let node = Fixture::with(settings).await;
+    node.list().await;
+    let requested = node.back_up().await.backup_id;
+    for hours in (6..=54).step_by(6) {
+        node.clock.advance_ms(6 * HOUR_MS);
+        let is_kept = node.list().await.iter().any(|backup| backup.backup_id == requested);
+        assert_eq!(is_kept, hours < 48, "after {hours} hours");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn destination_alone_starts_hourly_backups_with_seven_daily_ones() {
     let node = Fixture::new();
     node.lead();
