@@ -475,13 +475,14 @@ impl EntryRecord {
         }
     }
 
-    /// Returns the keys under which an erasure finds the mail's further recipients. The first
+    /// Returns the keys under which an erasure finds the mail's further recipients. The only
     /// recipient of a public mail is normally the mailbox or the customer.
     fn recipient_keys(&self) -> Vec<String> {
         let Some(mail) = &self.entry().mail else {
             return Vec::new();
         };
-        let to = mail.to.iter().skip(usize::from(self.entry().public));
+        let has_one_recipient = mail.to.len() == 1 && mail.cc.is_empty();
+        let to = mail.to.iter().skip(usize::from(self.entry().public && has_one_recipient));
         let further = to.chain(&mail.cc).chain(&mail.bcc).chain(&mail.reply_to);
         let mut keys = Vec::from_iter(further.map(|mailbox| recipient_key(&mailbox.address)));
         keys.sort();

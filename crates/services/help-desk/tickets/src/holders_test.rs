@@ -1,10 +1,11 @@
 //! Tests who holds an address, and what they keep when it is erased.
 
-use service_kit::{AddressUse, PersonalData as _};
+use service_kit::{AddressUse, MailAddress, PersonalData as _};
 
 use crate::customer_test::{ann, leave_message};
 use crate::edit::Actor;
 use crate::fixture_test::Fixture;
+use crate::mail_test::{ANN, deliver, mail};
 use crate::v1::{GetMyEmailRequest, Reach, SetMyEmailRequest};
 
 const JO: &str = "jo@example.com";
@@ -52,4 +53,19 @@ async fn visitor_keeps_their_ticket_and_loses_the_erased_address() {
     assert_eq!((ticket.reach(), ticket.reply_email.as_str()), (Reach::WidgetOnly, ""));
     let own = fixture.call_as(ann(), GetMyEmailRequest::default()).await.unwrap().email.unwrap();
     assert_eq!(own.address, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_recipient_is_found_when_the_mailbox_only_gets_a_copy() {
+    let fixture = Fixture::start();
+    let to = |address: &str| vec![MailAddress { address: address.to_owned(), name: String::new() }];
+    let copied = mail(ANN, "one", |mail| {
+        mail.to = to(JO);
+        mail.cc = to("help@shop.example");
+    });
+    let id = deliver(&fixture, ANN, "mail:a", copied).await;
+
+    let holders = fixture.service.correspondents_of(JO).await.unwrap();
+    let found = Vec::from_iter(holders.into_iter().map(|holder| holder.usage));
+    assert_eq!(found, [AddressUse::Participant(id)]);
 }
