@@ -63,6 +63,10 @@ const EXEMPT: &[&str] = &[
     "ReplyRequest.attachments.content_type",
     "SendRequest.attachments.content_type",
     // These must match names in the routing configuration.
+    "ApplyRoutingConfigRequest.move_tickets.key",
+    "ApplyRoutingConfigRequest.move_tickets.value",
+    "RevertRoutingConfigRequest.move_tickets.key",
+    "RevertRoutingConfigRequest.move_tickets.value",
     "OpenRequest.attributes.name",
     "OpenRequest.attributes.value",
     "ReassignAgentRequest.skills.key",
