@@ -182,7 +182,7 @@ test("a customer from Chatwoot's WhatsApp gets replies, and continues their tick
   await page.getByRole("button", { name: "Add this channel" }).click();
   await expect(page).toHaveURL(new RegExp(`/settings/channels/${account}$`));
   await cluster.api("TicketService/ReplyToTicket", { requestId: newId(), ticketId, text: "In Oslo" });
-  await expect.poll(() => sent, { timeout: 30_000 }).toEqual([[number, "In Oslo"]]);
+  await expect.poll(() => sent, { timeout: 30_000 }).toEqual([[`+${number}`, "In Oslo"]]);
 
   const timestamp = String(Math.floor(Date.now() / 1000));
   const messages = [{ from: number, id: newId(), timestamp, type: "text", text: { body: "Thanks" } }];
