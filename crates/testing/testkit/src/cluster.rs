@@ -606,6 +606,7 @@ impl LocalNode {
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\
              advertise_peer = \"{advertise_peer}\"\n\
              [tls]\napi = \"proxy\"\n\
+             [proxy]\ntrusted = [\"127.0.0.1\"]\n\
              [log]\nlevel = \"warn\"\n"
         );
         std::fs::write(&self.config, text)?;
