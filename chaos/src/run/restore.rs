@@ -122,9 +122,11 @@ impl ScenarioRun<'_> {
         self.require_healthy().await?;
         self.record_check(true, "the other sites joined, and all nodes are healthy".to_owned());
 
+        // No agent is signed in, so the reservations can end while the comparisons run.
+        let reservations = self.remote_reservations().await?;
         self.compare(&lengths, &transcripts, &written).await?;
         self.compare_restored().await?;
-        self.check_reservations().await?;
+        self.check_reservations(reservations).await?;
         self.check_new_conversations().await
     }
 
@@ -164,8 +166,8 @@ impl ScenarioRun<'_> {
 
     /// Checks that the cells agree about their reservations, although their states are from
     /// different moments: every active conversation has one, and none outlives its conversation.
-    async fn check_reservations(&mut self) -> anyhow::Result<()> {
-        let (client, restored) = (self.client()?, self.remote_reservations().await?);
+    async fn check_reservations(&mut self, restored: u64) -> anyhow::Result<()> {
+        let client = self.client()?;
         ensure!(restored > 0, "the backup has no cross-cell reservation");
         let unreserved = settle(async || overbooked_agents(&client).await, Vec::is_empty).await?;
         ensure!(unreserved.is_empty(), "conversations lack a reservation on {unreserved:?}");
