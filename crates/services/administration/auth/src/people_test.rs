@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto_api::v1::ErrorReason::{FieldInvalid, NotAllowed, SecondFactorRequired, Unauthenticated};
 use proto_api::v1::{Refusal, Role};
-use service_kit::testing::MemoryChannels;
-use service_kit::{ChannelInfo, Channels, DAY_MS, MINUTE_MS};
+use service_kit::testing::{MemoryChannels, WithoutAccount};
+use service_kit::{ChannelInfo, Channels, DAY_MS, MINUTE_MS, Runner};
 
 use crate::fixture_test::{Node, PASSWORD, reason};
 use crate::{setup_token, staff_directory, v1};
@@ -39,15 +40,15 @@ skills = { billing = 3 }
 "#;
 
 /// Starts a cluster with [`ROUTING`] and a mailbox, which works for as long as it is kept.
-async fn start_with_mailbox() -> (Node, Arc<dyn Channels>) {
+async fn start_with_mailbox() -> (Node, Arc<MemoryChannels>) {
     let node = Node::start(1, false).await;
     node.set_routing(ROUTING);
     node.routing.lock().toml = ROUTING.to_owned();
     let memory = MemoryChannels::default();
     let mailbox = ChannelInfo { is_email: true, sends_staff_mail: true, ..ChannelInfo::default() };
     memory.accounts.lock().insert("mail".to_owned(), mailbox);
-    let channels: Arc<dyn Channels> = Arc::new(memory);
-    node.context.links.channels.set(&channels);
+    let channels = Arc::new(memory);
+    node.context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
     (node, channels)
 }
 
@@ -388,6 +389,24 @@ async fn change_of_password_keeps_keys_and_a_reset_by_an_admin_announces_them() 
     let notices = node.context.store.local_control().all::<crate::stored::PasswordNotice>();
     let text = crate::mail::announcement(&node.auth(), &notices.unwrap()[0].value, &[]).unwrap();
     assert!(text.contains("API keys are suspended: crm"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn announcement_waits_for_a_removed_mailbox_with_growing_delays() {
+    let (node, mailbox) = start_with_mailbox().await;
+    choose(&node, &invite(&node, "eve@example.net").await, PASSWORD).await.unwrap();
+    let mut auth = node.auth();
+    auth.context.cluster = Arc::new(WithoutAccount(node.context.cluster.clone(), "mail"));
+    mailbox.lookups.store(0, Ordering::Relaxed);
+
+    Runner::start(&node.context, vec![], vec![Arc::new(crate::mail::NoticeTimer(Arc::new(auth)))]);
+    tokio::time::sleep(Duration::from_secs(600)).await;
+
+    // Each attempt looks the mailbox up once.
+    let attempts = mailbox.lookups.load(Ordering::Relaxed);
+    assert!((10..40).contains(&attempts), "{attempts} attempts in ten minutes");
+    let waiting = node.context.store.local_control().all::<crate::stored::PasswordNotice>();
+    assert_eq!(waiting.unwrap().len(), 1);
 }
 
 /// Asks for a link without a credential, and returns its token if one is mailed.

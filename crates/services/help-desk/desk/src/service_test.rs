@@ -303,6 +303,8 @@ async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
         request
     };
     assert_eq!(desk.refused(OWNER, with_file("a")).await, ErrorReason::NotFound);
+    let stored_ids = desk.memory.groups[0].records().usage_of("canned_reply_file").records;
+    assert_eq!(stored_ids, 0, "an invented ID must not take space in the control group");
     assets.stored.lock().insert(id.clone(), "terms".into());
     desk.ok(OWNER, with_file("b")).await;
     let download = GetCannedReplyDownloadRequest {

@@ -54,12 +54,15 @@ impl MemoryStore {
 pub struct MemoryChannels {
     /// The accounts that have an adapter.
     pub accounts: Mutex<BTreeMap<String, ChannelInfo>>,
+    /// How often an account has been looked up.
+    pub lookups: AtomicU64,
     enqueued: AtomicU64,
 }
 
 #[async_trait::async_trait]
 impl Channels for MemoryChannels {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         self.accounts.lock().get(account).cloned()
     }
 
