@@ -52,6 +52,8 @@ mod change_customer;
 mod change_customer_test;
 #[cfg(test)]
 mod changes_test;
+#[cfg(test)]
+mod close_test;
 mod complaints;
 mod compose;
 mod copy;

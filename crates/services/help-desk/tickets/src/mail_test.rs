@@ -94,6 +94,19 @@ async fn each_thread_is_one_ticket_and_a_late_answer_finds_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn answer_waits_for_the_copy_of_its_mail_and_blames_no_quorum() {
+    let fixture = Fixture::start();
+    let sender = address("mail-us", ANN);
+    let mut writes = Transaction::default();
+    fixture.service.attach_envelope(&mut writes, &sender, &mail(ANN, "one", |_| {}));
+    fixture.service.context.store.commit(1, writes).await.unwrap();
+
+    let refused = fixture.service.thread_of_mail(&sender, &list(&["one"])).await.unwrap_err();
+    assert!(requests::errors::is_transient(&refused));
+    assert_ne!(refused.reason(), ErrorReason::QuorumLost);
+}
+
+#[tokio::test(start_paused = true)]
 async fn reply_quotes_the_mail_counts_in_the_conversation_and_can_be_undone() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |mail| mail.is_bulk = true)).await;
