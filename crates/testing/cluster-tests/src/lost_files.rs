@@ -109,28 +109,55 @@ async fn join_without_room_for_files(env: &Env, member: &Node, at: usize, name: 
     start_and_wait_ready(&env, config).await.unwrap()
 }
 
-#[tokio::test(start_paused = true)]
-async fn node_with_the_only_copy_of_a_file_is_removed_only_once_the_loss_is_accepted() {
-    let env = memory::env(642);
+/// Returns `sha-n1`, which has the only copy of a file, and three further nodes.
+async fn holder_and_others(env: &Env) -> (Node, Vec<Node>) {
     let single = InitOptions {
         single_node: true,
         one_cell: true,
         routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
         ..crate::startup::lan_options()
     };
-    server::init(&node_config(0, "sha"), &env, single).await.unwrap();
-    let holder = start_and_wait_ready(&env, node_config(0, "sha")).await.unwrap();
+    server::init(&node_config(0, "sha"), env, single).await.unwrap();
+    let holder = start_and_wait_ready(env, node_config(0, "sha")).await.unwrap();
     store_files(&holder, 0..1).await;
 
     let mut others = Vec::new();
     for (at, name) in [(1, "fra-n1"), (2, "iad-n1"), (0, "sha-n2")] {
-        others.push(join_without_room_for_files(&env, &holder, at, name).await);
+        others.push(join_without_room_for_files(env, &holder, at, name).await);
     }
-    let fra = &others[0];
     let has_three_voters = |status: &GetStatusResponse| {
         ["control", "c1"].iter().all(|id| voters(status, id).len() == 3)
     };
-    status_within(&env, fra, WAIT, has_three_voters).await;
+    status_within(env, &others[0], WAIT, has_three_voters).await;
+    (holder, others)
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepted_loss_outlasts_the_leader_that_received_it() {
+    let env = memory::env(643);
+    let (holder, others) = holder_and_others(&env).await;
+    let fra = &others[0];
+    let control = status(&env, fra).await.groups.into_iter().find(|it| it.group == "control");
+    assert_eq!(control.unwrap().leader, "sha-n1");
+
+    // The holder cannot hand its file over, so the removal waits for as long as it runs.
+    let admin = client_of(&env, &[fra.addresses().api.to_string()]);
+    let node = "sha-n1".to_owned();
+    let remove = RemoveNodeRequest { node, accept_data_loss: true, ..Default::default() };
+    admin.call(remove).await.unwrap();
+    holder.kill().await;
+
+    status_within(&env, fra, WAIT, |status| status.nodes.len() == 3).await;
+    for node in others {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_the_only_copy_of_a_file_is_removed_only_once_the_loss_is_accepted() {
+    let env = memory::env(642);
+    let (holder, others) = holder_and_others(&env).await;
+    let fra = &others[0];
     holder.kill().await;
 
     let admin = client_of(&env, &[fra.addresses().api.to_string()]);

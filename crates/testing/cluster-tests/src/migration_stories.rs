@@ -213,6 +213,16 @@ async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
     let dev = formed(&env, false).await;
     let admins = [client_of(&env, &dev.api_addresses()[..1])];
     let file = include_str!("../../../../tests/data/golden/format-6.jsonl");
+    let refused = import(&admins, file, true).await;
+    assert!(refused.problem.contains("antiphon user add"), "{refused:?}");
+
+    let admin = auth::v1::AddUserRequest {
+        name: "ada".to_owned(),
+        password: "correct horse battery staple".to_owned(),
+        role: client::api::Role::Admin.into(),
+        ..Default::default()
+    };
+    admins[0].call(admin).await.unwrap();
     for dry_run in [true, false] {
         let done = import(&admins, file, dry_run).await;
         assert_eq!(done.state(), ImportState::Done, "{}", done.problem);

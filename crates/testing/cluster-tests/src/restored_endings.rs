@@ -9,12 +9,17 @@ use auth::v1::{
 use backup::v1::ResumeOutboundRequest;
 use client::Client;
 use client::api::{ErrorReason, GetStatusRequest, Role, WhisperRequest};
+use knowledge::v1::{
+    ArticleAction, ArticleContent, ChangeArticleRequest, DeleteArticleRequest, ListArticlesRequest,
+    SaveArticleRequest,
+};
 use platform::Env;
 use server::Node;
 use server::dev::{DevCluster, DevOptions};
 use tickets::v1::{
-    AddBlockRequest, BlockKind, DeleteNoteRequest, GetTicketRequest, GetTicketResponse,
-    ListBlocksRequest, RedactEntryRequest,
+    AddBlockRequest, AddPushDeviceRequest, BlockKind, DeleteNoteRequest, EditNoteRequest,
+    GetNotificationSettingsRequest, GetTicketRequest, GetTicketResponse, ListBlocksRequest,
+    RedactEntryRequest, RemovePushDeviceRequest,
 };
 use tokio::time::sleep;
 
@@ -154,6 +159,10 @@ async fn restore_brings_back_no_redacted_text_and_no_deleted_note() {
     admin.call(note).await.unwrap();
     // The ticket has the note at the time of the backup, and may still lack the message.
     let (ticket_id, sequence) = entry_with(&admin, &id, "rude").await;
+    let text = "His PIN is 9021, he says".to_owned();
+    let note = WhisperRequest { conversation_id: id.clone(), text, ..Default::default() };
+    admin.call(note).await.unwrap();
+    let (_, edited) = entry_with(&admin, &id, "PIN").await;
     let secrets = format!("Card {CARD}, password hunter22, order 77");
     admin.customer().send(message(&id, "secrets", &secrets)).await.unwrap();
     back_up(&admin).await;
@@ -163,6 +172,15 @@ async fn restore_brings_back_no_redacted_text_and_no_deleted_note() {
     redact(&admin, &id, CARD).await;
     sleep(Duration::from_secs(1)).await;
     redact(&admin, &id, "hunter22").await;
+    admin
+        .call(EditNoteRequest {
+            ticket_id: ticket_id.clone(),
+            sequence: edited,
+            text: "His PIN is known, he says".to_owned(),
+            ..Default::default()
+        })
+        .await
+        .unwrap();
     admin.call(DeleteNoteRequest { ticket_id, sequence, ..Default::default() }).await.unwrap();
 
     let (node, admin) = restore(&env, dev).await;
@@ -170,8 +188,77 @@ async fn restore_brings_back_no_redacted_text_and_no_deleted_note() {
     assert_eq!(texts(&admin, &id).await, ["hello", "Card ███, password ███, order 77"]);
     let ticket = format!("{:?}", ticket_of(&admin, &id).await);
     assert!(ticket.contains("order 77"), "{ticket}");
-    for removed in [CARD, "hunter22", "rude"] {
+    assert!(ticket.contains("His PIN is ███ he says"), "{ticket}");
+    for removed in [CARD, "hunter22", "rude", "is 9021"] {
         assert!(!ticket.contains(removed), "{removed} in {ticket}");
     }
+    node.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_republishes_no_withdrawn_article_and_revives_no_push_device() {
+    let (env, dev, admin) = start(1153).await;
+    let save = |title: &str, internal| SaveArticleRequest {
+        content: Some(ArticleContent {
+            title: title.to_owned(),
+            body: "Refunds need no receipt.".to_owned(),
+            internal,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mut articles = Vec::new();
+    for title in ["deleted", "hidden", "unpublished", "untouched"] {
+        let (language, action) = ("en".to_owned(), ArticleAction::Publish.into());
+        let request = SaveArticleRequest { language, action, ..save(title, false) };
+        let article = admin.call(request).await.unwrap().article.unwrap();
+        articles.push((article.article_id, article.revision));
+    }
+    let (name, password) = ("ada".to_owned(), OLD_PASSWORD.to_owned());
+    let sign_in =
+        SignInRequest { name: name.clone(), password: password.clone(), ..Default::default() };
+    let add = AddUserRequest { name, password, role: Role::Admin.into(), ..Default::default() };
+    admin.call(add).await.unwrap();
+    let ada = admin.with_token(&admin.call(sign_in.clone()).await.unwrap().token).unwrap();
+    let mut device_ids = Vec::new();
+    for name in ["lost", "kept"] {
+        let device = AddPushDeviceRequest {
+            name: name.to_owned(),
+            endpoint: format!("http://127.0.0.1/{name}"),
+            p256dh: "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcx\
+                     aOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"
+                .to_owned(),
+            auth: "BTBZMqHH6r4Tts7J_aSIgg".to_owned(),
+            allow_private_host: true,
+            ..Default::default()
+        };
+        device_ids.push(ada.call(device).await.unwrap().device_id);
+    }
+    back_up(&admin).await;
+
+    let (article_id, revision) = articles.remove(0);
+    admin.call(DeleteArticleRequest { article_id, revision, ..Default::default() }).await.unwrap();
+    let (article_id, revision) = articles.remove(0);
+    admin.call(SaveArticleRequest { article_id, revision, ..save("hidden", true) }).await.unwrap();
+    let (article_id, revision) = articles.remove(0);
+    let action = ArticleAction::Unpublish.into();
+    let unpublish = ChangeArticleRequest { article_id, revision, action, ..Default::default() };
+    admin.call(unpublish).await.unwrap();
+    let device_id = device_ids.remove(0);
+    ada.call(RemovePushDeviceRequest { device_id, ..Default::default() }).await.unwrap();
+
+    let (node, admin) = restore(&env, dev).await;
+    resume(&admin).await;
+    let listed = admin.call(ListArticlesRequest::default()).await.unwrap().articles;
+    let mut states = Vec::from_iter(
+        listed.iter().map(|it| (it.slug.as_str(), it.published_version > 0, it.internal)),
+    );
+    states.sort_unstable();
+    let expected =
+        [("hidden", true, true), ("unpublished", false, false), ("untouched", true, false)];
+    assert_eq!(states, expected);
+    let ada = admin.with_token(&admin.call(sign_in).await.unwrap().token).unwrap();
+    let devices = ada.call(GetNotificationSettingsRequest {}).await.unwrap().devices;
+    assert_eq!(Vec::from_iter(devices.into_iter().map(|device| device.name)), ["kept"]);
     node.kill().await;
 }

@@ -54,10 +54,14 @@ pub(crate) struct Fixture {
 deref_to_node!(Fixture);
 
 impl Fixture {
-    /// Starts the service with a quota that allows 100 pending and 100 failed deliveries.
+    /// Starts the service with a quota that allows 100 pending deliveries.
     pub(crate) fn start() -> Self {
+        Self::with_quota(8)
+    }
+
+    fn with_quota(cell_quota_mib: u32) -> Self {
         let mut config = Config::default();
-        config.records.cell_quota_mib = 8;
+        config.records.cell_quota_mib = cell_quota_mib;
         let mut node = TestNode::new(platform::memory::env(1), config);
         let receiver =
             Arc::new(Receiver { status: AtomicU16::new(204), received: Mutex::default() });
@@ -236,6 +240,36 @@ async fn full_backlog_overflows_into_the_failure_list_which_drops_nothing() {
     }
     fixture.advance(HOUR_MS).await;
     assert_eq!(fixture.backlog().await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn oldest_failures_give_way_before_the_store_is_full_and_the_loss_is_reported() {
+    const EVENTS: u64 = 5_000;
+    let fixture = Fixture::with_quota(2);
+    fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", EVENTS as usize);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+
+    let records = fixture.records(1);
+    assert!(records.usage().bytes < 3 << 19, "{:?}", records.usage());
+    let newest = format!("_1_{EVENTS}");
+    assert!(records.of_kind(Delivery::KIND).any(|record| record.key.id().ends_with(&newest)));
+    let dropped = EVENTS - records.usage_of(Delivery::KIND).records;
+    let problems = fixture.context.problems.list().join("\n");
+    assert!(problems.contains(&format!("has lost its {dropped} oldest")), "{problems}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_failure_list_survives_a_store_that_other_data_has_filled() {
+    let fixture = Fixture::with_quota(1);
+    fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", 400);
+    fixture.advance(0).await;
+    service_kit::testing::fill(&fixture.context.store, 1, service_kit::Headroom::None).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(fixture.backlog().await, (100, 300));
 }
 
 #[tokio::test(start_paused = true)]

@@ -182,3 +182,53 @@ async fn files_of_a_suspended_message_stay_at_the_provider_when_room_is_short() 
     assert_ne!(post("and this", FileContent::Inline("png".into())).await, 200);
     assert_eq!(suspended(&node).await.len(), 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn file_that_was_left_at_the_provider_is_reported_and_fetched_once_there_is_room() {
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 1;
+    let node = Fixture::with(config).await;
+    block(&node, Blocked::Phone("+49691234567"));
+    for number in 0..5 {
+        node.write(CHAT, "49691234567", &format!("{number}{}", "x".repeat(14_000))).await;
+    }
+    let content = FileContent::Remote("m1".to_owned());
+    let file = InboundFile { name: "a.png".to_owned(), content, content_id: String::new() };
+    let message = InboundMessage { files: vec![file], ..written("49691234567", "look") };
+    assert_eq!(node.post(CHAT, "signed", vec![Event::Message(message)]).await, 200);
+    let downloads = || node.world.provider(CHAT, |provider| provider.downloads);
+    let is_reported = || node.context.problems.list().concat().contains("only at their messenger");
+    wait(70).await;
+    assert_eq!((downloads(), is_reported()), (0, true));
+
+    for entry in suspended(&node).await.into_iter().filter(|entry| entry.size_bytes > 4) {
+        let delete = DeleteSuspendedMessageRequest { request_id: node.id(), id: entry.id };
+        node.call(delete).await.unwrap();
+    }
+    wait(70).await;
+    assert_eq!((downloads(), is_reported()), (1, false));
+
+    let id = suspended(&node).await.remove(0).id;
+    let release = ReleaseSuspendedMessageRequest { request_id: node.id(), id, always_allow: false };
+    node.call(release).await.unwrap();
+    wait(5).await;
+    let files = Vec::from_iter(node.world.messages("c1-1").into_iter().map(|message| message.1));
+    assert_eq!((files, downloads()), (vec![1], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletion_of_a_suspended_message_is_listed_for_restores() {
+    let node = Fixture::start().await;
+    block(&node, Blocked::Phone("+49691234567"));
+    node.write(CHAT, "49691234567", "my card is 4111").await;
+    let id = suspended(&node).await.remove(0).id;
+    let delete = DeleteSuspendedMessageRequest { request_id: node.id(), id: id.clone() };
+    node.call(delete).await.unwrap();
+
+    let cell = id.split_once('-').unwrap().0.parse().unwrap();
+    for kind in ["suspended_message", "suspended_body"] {
+        let id = format!("{kind}/{id}");
+        let ending = node.context.store.get::<service_kit::endings::Ending>(cell, &id).await;
+        assert_eq!(ending.unwrap().map(|ending| ending.value.value), Some(None), "{kind}");
+    }
+}

@@ -721,3 +721,21 @@ async fn incident_that_is_resolved_between_pages_is_listed_once() {
     assert_eq!(Vec::from_iter(listed.map(|incident| incident.incident_id)), [newer, older]);
     assert_eq!(last.next_page_token, "");
 }
+
+#[tokio::test(start_paused = true)]
+async fn rename_of_a_site_rewrites_no_resolved_incident_which_still_shows_the_new_id() {
+    let fixture = Fixture::start();
+    let scope = IncidentScope { sites: vec!["fra".to_owned()], ..Default::default() };
+    let id = fixture.open(IncidentDetails { scope: Some(scope), ..details(QUEUE) }).await;
+    let rename = service_kit::SiteRename { from: "fra", to: "muc" };
+    assert!(!fixture.context.site_rename_writes(rename).unwrap().is_empty());
+    fixture.resolve(&id).await;
+    assert!(fixture.context.site_rename_writes(rename).unwrap().is_empty());
+
+    let site = |id: &str| types::ids::SiteId::new(id).unwrap();
+    fixture.edit_routing(|routing| {
+        routing.former_sites.insert(site("fra"), site("muc"));
+    });
+    let incident = fixture.incidents().await.remove(0);
+    assert_eq!(incident.details.unwrap().scope.unwrap().sites, ["muc"]);
+}

@@ -682,6 +682,30 @@ async fn shifts_and_requests_last_as_long_as_reports_and_payroll_is_then_refused
 }
 
 #[tokio::test]
+async fn new_night_hours_apply_to_payroll_only_from_their_change() {
+    let fixture = Fixture::start(&[]).await;
+    // Ben works from 22:00 on Thursday to 06:00, with a break at 02:00.
+    for (wall_ms, start_hour, end_hour) in [(at(4, 0), 23, 4), (at(7, 0), 12, 13)] {
+        fixture.advance_to(wall_ms);
+        let read = fixture.node.call(v1::GetScheduleSettingsRequest {}).await.unwrap();
+        let mut settings = read.settings.unwrap();
+        let rules = settings.rules.as_mut().unwrap();
+        (rules.night_start_hour, rules.night_end_hour) = (start_hour, end_hour);
+        let request = v1::SetScheduleSettingsRequest {
+            settings: Some(settings),
+            revision: read.revision,
+            ..Default::default()
+        };
+        fixture.node.call(request).await.unwrap();
+    }
+
+    for (date, night) in [("2027-01-21", 2.0), ("2027-01-22", 3.0)] {
+        let payroll = fixture.payroll(date, date).await.unwrap();
+        assert_eq!(payroll.rows[0].scheduled.unwrap().night, night, "{date}");
+    }
+}
+
+#[tokio::test]
 async fn leaver_keeps_their_name_and_night_hours_in_the_payroll_of_their_site() {
     let fixture = Fixture::start(&[]).await;
     let id = fixture.create("sue", request(Kind::Overtime, &["ben"], at(4, 6)..at(4, 7))).await;
