@@ -226,6 +226,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn pasted_address_loses_invisible_characters_and_odd_spaces() {
+        for (form, pasted, expected) in [
+            (Email, "ann@example.com\u{a0}", "ann@example.com"),
+            (Email, "\u{200b}Ann@exam\u{ad}ple.com\u{3000}", "ann@example.com"),
+            (Phone, "\u{202a}+44\u{202f}7700\u{a0}900123\u{202c}", "+447700900123"),
+            (WhatsApp, "\u{feff}4477\u{2060}00900123\u{2009}", "447700900123"),
+            (ProviderId, "\u{200e}15550100001\u{a0}", "15550100001"),
+            (CompanyId, "\u{200b}jo\u{a0}", "\u{200b}jo\u{a0}"),
+        ] {
+            assert_eq!(parse(form, pasted).await.as_deref(), Some(expected), "{pasted:?}");
+        }
+
+        // A mail server tells this sender apart from Ann.
+        let sender = "\u{200b}ann@example.com";
+        assert_eq!(Email.convert(&Compute::inline(), sender).await, sender);
+    }
+
+    #[tokio::test]
     async fn address_that_a_provider_reports_is_unchanged() {
         for (form, address) in [
             (Phone, "+15550100001"),

@@ -30,6 +30,8 @@ const WEBSITE: &str = "web-us";
 const MESSENGER: &str = "app-us";
 /// A customer whom no test erases.
 const OTHER: &str = "other@example.com";
+/// The sender of a contact form.
+const FORM: &str = "website@forms.example";
 
 /// A way in which an address enters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +126,23 @@ impl Center {
             cc: cc.iter().map(|address| (*address).to_owned()).collect(),
             subject: text.to_owned(),
             text: text.to_owned(),
+            ..Default::default()
+        };
+        self.admin.call(send).await.unwrap();
+        self.ticket(text).await
+    }
+
+    /// Sends a mail as a contact form does that no admin has listed.
+    async fn form_mail(&self, author: &str, text: &str) -> Ticket {
+        let raw = format!(
+            "Authentication-Results: simulator; dmarc=pass\r\nFrom: {FORM}\r\n\
+             Reply-To: {author}\r\nSubject: {text}\r\nMessage-ID: <{text}@forms.example>\r\n\
+             \r\n{text}"
+        );
+        let send = SendSimulatedMessageRequest {
+            account: MAILBOX.to_owned(),
+            address: FORM.to_owned(),
+            raw,
             ..Default::default()
         };
         self.admin.call(send).await.unwrap();
@@ -266,6 +285,30 @@ impl Center {
         let erased = self.admin.call(EraseCustomerRequest { reason, ..request }).await.unwrap();
         let events = self.admin.call(ListEventsRequest { cursor, ..list }).await.unwrap().events;
         (erased.identities, events.len())
+    }
+
+    /// Checks that the export and the erasure of an address cover one ticket, and leave another.
+    async fn check_only_reaches(
+        &self,
+        address: &str,
+        match_ids: Vec<String>,
+        own: &Ticket,
+        other: &Ticket,
+    ) {
+        let exported = self.export(address, &match_ids).await;
+        let ids = exported.conversations.iter().map(|it| it.conversation_id.clone());
+        assert_eq!(Vec::from_iter(ids), own.conversation_ids);
+        assert!(exported.records_json.contains(&own.subject), "{exported:?}");
+        assert!(!format!("{exported:?}").contains(&other.subject), "{exported:?}");
+
+        let identity = on_any_account(address);
+        self.erase(EraseCustomerRequest { identity, match_ids, ..Default::default() }).await;
+        let left = self.everything().await;
+        assert!(!left.contains(&own.subject) && !left.contains(address), "{left}");
+        assert!(left.contains(&other.subject), "{left}");
+        let supervisor = self.admin.supervisor();
+        assert!(supervisor.transcript(&own.conversation_ids[0]).await.is_err());
+        supervisor.transcript(&other.conversation_ids[0]).await.unwrap();
     }
 
     /// Returns what staff can read about all customers, in lowercase.
@@ -439,5 +482,31 @@ async fn export_sets_notes_and_other_peoples_mail_apart() {
     // The other person's export has their mail, and nothing else of the ticket.
     let of_other = center.export(OTHER, &[]).await.records_json;
     assert!(of_other.contains("other-words") && !of_other.contains("staff-words"), "{of_other}");
+    center.dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
+    const JO: &str = "jo@example.com";
+    const SAM: &str = "sam@example.com";
+    let center = Center::start(645).await;
+    let browser = center.visitor().await;
+    center.leave_message(&browser, JO, "from-jo").await;
+    center.confirm(&browser, JO).await;
+    let of_jo = center.ticket("from-jo").await;
+    browser.customer().close(&of_jo.conversation_ids[0]).await.unwrap();
+    center.leave_message(&browser, OTHER, "from-other").await;
+    center.confirm(&browser, OTHER).await;
+    let of_other = center.ticket("from-other").await;
+    assert!(center.matches(JO).await.iter().all(|found| found.confirmed));
+    center.check_only_reaches(JO, Vec::new(), &of_jo, &of_other).await;
+
+    // Anyone can put any address in `Reply-To`, so the admin chooses.
+    let of_sam = center.form_mail(SAM, "form-of-sam").await;
+    let of_other = center.form_mail(OTHER, "form-of-other").await;
+    assert!(!center.export(SAM, &[]).await.records_json.contains("form-of-sam"));
+    let unconfirmed = center.matches(SAM).await.into_iter().filter(|found| !found.confirmed);
+    let match_ids = unconfirmed.map(|found| found.match_id).collect();
+    center.check_only_reaches(SAM, match_ids, &of_sam, &of_other).await;
     center.dev.shutdown().await;
 }

@@ -1,12 +1,15 @@
 //! Tests which mailbox sends a mail with a credential, and what becomes of the answers to it.
 
 use bytes::Bytes;
-use channel_adapter::{Event, InboundMessage};
+use channel_adapter::{Bounce, DeliveryReport, DeliveryStatus, Event, InboundMessage};
 use proto_api::v1::{ErrorReason, Principal, Role};
 use requests::errors::{RefusalExt as _, refusal};
-use service_kit::{CONTROL_GROUP, Credential, OutboxMessage, STAFF_THREAD_PREFIX};
+use service_kit::{
+    CONFIRMATION_THREAD_PREFIX, CONTROL_GROUP, Credential, Delivery, OutboxMessage, Purpose,
+    STAFF_THREAD_PREFIX,
+};
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, SALES, WEB, wait, written};
+use crate::fixture_test::{CHAT, Fixture, MAIL, SALES, WEB, rejection, wait, written};
 use crate::model::identity;
 use crate::v1;
 
@@ -28,6 +31,41 @@ async fn mail_link(node: &Fixture) -> Credential {
     node.enqueue(message).await;
     wait(1).await;
     credential
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmation_link_that_is_refused_or_bounces_is_reported() {
+    let node = Fixture::start().await;
+    let send_link = async |name: &str| {
+        let thread = format!("{CONFIRMATION_THREAD_PREFIX}{name}");
+        let message = OutboxMessage {
+            thread: thread.clone(),
+            sequence: 1,
+            customer: identity(WEB, "eve"),
+            recipient: Some(identity(MAIL, ANN)),
+            purpose: Purpose::Announcement,
+            text: name.to_owned(),
+            ..OutboxMessage::default()
+        };
+        node.enqueue(message).await;
+        wait(4).await;
+        thread
+    };
+    let has_failed = |thread: &str| {
+        matches!(node.states(thread)[..], [Delivery::Failed(_) | Delivery::Skipped(_)])
+    };
+
+    node.world.provider(MAIL, |provider| provider.errors.push(rejection("550 no such user")));
+    assert!(has_failed(&send_link("refused").await));
+
+    let thread = send_link("bounced").await;
+    assert!(!has_failed(&thread));
+    let bounce = Bounce { recipients: Vec::new(), error: rejection("552 full") };
+    let status = DeliveryStatus::Bounced(bounce);
+    node.deliver(MAIL, Event::Report(DeliveryReport { provider_id: "bounced".into(), status }))
+        .await;
+    wait(4).await;
+    assert!(has_failed(&thread));
 }
 
 /// Returns a mail whose last header, `headers`, names the mail that was sent last.

@@ -129,6 +129,8 @@ pub(crate) struct World {
     pub(crate) providers: Mutex<BTreeMap<String, Provider>>,
     pub(crate) conversations: Mutex<Vec<Conversation>>,
     pub(crate) tickets: Mutex<Vec<Ticket>>,
+    /// The threads of the confirmation links that were reported as lost.
+    pub(crate) failed_links: Mutex<Vec<String>>,
     /// True while no lookup finds a ticket, as if none had been created yet.
     pub(crate) hides_tickets: Mutex<bool>,
     pub(crate) envelopes: Mutex<Vec<Envelope>>,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use channel_adapter::{Consent, Event, InboundMessage, Suspended};
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal};
-use service_kit::portable::{File, ImportRun, Item, Verdict};
+use service_kit::portable::{self, File, ImportRun, Item, Verdict};
 use service_kit::{CONTROL_GROUP, CodeMessage, Credential, Transaction};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
@@ -126,6 +126,20 @@ async fn opt_outs_move_with_their_number() {
     node.write(CHAT, "bob", "hello").await;
     assert!(node.delivery("T1-1").await.opted_out);
     assert!(!node.delivery("T1-2").await.opted_out);
+}
+
+#[tokio::test(start_paused = true)]
+async fn outcomes_of_a_mixed_import_are_in_the_order_of_its_items() {
+    let node = Fixture::start().await;
+    let hash = identity_id(&identity(CHAT, "ann"));
+    let opt_out = portable::OptOut { hash, created_ms: 1, ends_with_next_message: false };
+    let sender = portable::Sender { account: CHAT.to_owned(), hashes: Vec::new() };
+
+    let owner = node.context.links.portable_opt_outs.get().unwrap();
+    let items = [Item::OptOut(opt_out), Item::Sender(sender)];
+    let outcomes = owner.import(&items, &Export).await.unwrap();
+    let verdicts = Vec::from_iter(outcomes.into_iter().map(|one| one.verdict));
+    assert_eq!(verdicts, [Verdict::Added, Verdict::Existing]);
 }
 
 /// Checks an opt-out on the account `former`, which had the origin of [`CHAT`] before `later_origin`.

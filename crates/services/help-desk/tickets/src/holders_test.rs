@@ -1,11 +1,11 @@
 //! Tests who holds an address, and what they keep when it is erased.
 
-use service_kit::{AddressUse, MailAddress, PersonalData as _};
+use service_kit::{AddressUse, DataSubject, MailAddress, PersonalData as _};
 
 use crate::customer_test::{ann, leave_message};
 use crate::edit::Actor;
-use crate::fixture_test::Fixture;
-use crate::mail_test::{ANN, deliver, mail};
+use crate::fixture_test::{Fixture, address};
+use crate::mail_test::{ANN, deliver, mail, person};
 use crate::v1::{GetMyEmailRequest, Reach, SetMyEmailRequest};
 
 const JO: &str = "jo@example.com";
@@ -68,4 +68,22 @@ async fn first_recipient_is_found_when_the_mailbox_only_gets_a_copy() {
     let holders = fixture.service.correspondents_of(JO).await.unwrap();
     let found = Vec::from_iter(holders.into_iter().map(|holder| holder.usage));
     assert_eq!(found, [AddressUse::Participant(id)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_recipient_is_erased_from_a_blind_copy_and_from_a_long_list() {
+    for count in [1, 40] {
+        let fixture = Fixture::start();
+        let addresses = Vec::from_iter((0..count).map(|number| format!("to{number}@example.com")));
+        let to = Vec::from_iter(addresses.iter().map(|address| person(address)));
+        let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |mail| mail.to = to)).await;
+
+        for recipient in &addresses {
+            assert_eq!(fixture.service.holders(recipient).await.unwrap().len(), 1, "{recipient}");
+            let identity = address("mail-us", recipient);
+            fixture.service.erase(&DataSubject { identity, ..Default::default() }).await.unwrap();
+        }
+        let left = format!("{:?}", fixture.read("root", &id).await.unwrap());
+        assert!(!addresses.iter().any(|recipient| left.contains(recipient)), "{left}");
+    }
 }

@@ -431,3 +431,37 @@ async fn answer_waits_until_an_admin_has_chosen_its_mailbox() {
     fixture.pass(20).await;
     assert_eq!(recipients(&fixture, &id), [ANN]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn address_from_the_pre_chat_form_replaces_the_one_that_a_new_ticket_has_inherited() {
+    const BOB: &str = "bob@example.com";
+    let fixture = Fixture::start();
+    let (conversation, id) = start_confirmed_chat(&fixture).await;
+    let call = ForwardCall { principal: Some(ann().into()), ..ForwardCall::default() };
+    fixture.service.offer_address(&conversation, BOB, true, &call).await.unwrap();
+    fixture.pass(0).await;
+
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((ticket.reach(), &*ticket.reply_email), (Reach::EmailUnconfirmed, BOB));
+    let next = fixture.call_as(ann(), GetMyEmailRequest::default()).await.unwrap().email.unwrap();
+    assert_eq!(next.address, BOB);
+}
+
+#[tokio::test(start_paused = true)]
+async fn link_that_has_failed_is_not_shown_as_sent() {
+    let fixture = Fixture::start();
+    let (_, id) = leave_message(&fixture).await;
+    set(&fixture, ann(), ANN).await.unwrap();
+    let link = mails(&fixture, "confirmation/").remove(0);
+    let bounce = Delivery::Failed("no such user".to_owned());
+    fixture.service.report_delivery(&link.thread, link.sequence, &bounce, None).await.unwrap();
+    fixture.pass(1).await;
+    assert!(fixture.ticket(&id).await.link_withheld);
+
+    // A late report about the first link says nothing about the next.
+    answer_unread(&fixture, &id).await;
+    assert_eq!(tokens_for(&fixture, ANN).len(), 2);
+    fixture.service.report_delivery(&link.thread, link.sequence, &bounce, None).await.unwrap();
+    fixture.pass(1).await;
+    assert!(!fixture.ticket(&id).await.link_withheld);
+}
