@@ -4,7 +4,7 @@ use callbacks::v1::{CallbackSettings, RequestCallbackRequest, SetCallbackSetting
 use channel_simulator::v1::{ListSimulatedMessagesRequest, SendSimulatedMessageRequest};
 use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::Client;
-use client::api::OpenRequest;
+use client::api::{EndConversationRequest, OpenRequest};
 use customers::v1::{
     CustomerMatch, EraseCustomerRequest, ExportCustomerRequest, ExportCustomerResponse,
     IdentityKey, ImportCustomersRequest, ListCustomerMatchesRequest, SearchCustomersRequest,
@@ -494,7 +494,13 @@ async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
     center.leave_message(&browser, JO, "from-jo").await;
     center.confirm(&browser, JO).await;
     let of_jo = center.ticket("from-jo").await;
-    browser.customer().close(&of_jo.conversation_ids[0]).await.unwrap();
+    let end = EndConversationRequest {
+        conversation_id: of_jo.conversation_ids[0].clone(),
+        supervisor: "mia".to_owned(),
+        reason: "done".to_owned(),
+        ..Default::default()
+    };
+    center.admin.call(end).await.unwrap();
     center.leave_message(&browser, OTHER, "from-other").await;
     center.confirm(&browser, OTHER).await;
     let of_other = center.ticket("from-other").await;

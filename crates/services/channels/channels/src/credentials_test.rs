@@ -5,7 +5,7 @@ use channel_adapter::{Bounce, DeliveryReport, DeliveryStatus, Event, InboundMess
 use proto_api::v1::{ErrorReason, Principal, Role};
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::{
-    CONFIRMATION_THREAD_PREFIX, CONTROL_GROUP, Credential, Delivery, OutboxMessage, Purpose,
+    CONFIRMATION_THREAD_PREFIX, CONTROL_GROUP, Credential, OutboxMessage, Purpose,
     STAFF_THREAD_PREFIX,
 };
 
@@ -51,9 +51,7 @@ async fn confirmation_link_that_is_refused_or_bounces_is_reported() {
         wait(4).await;
         thread
     };
-    let has_failed = |thread: &str| {
-        matches!(node.states(thread)[..], [Delivery::Failed(_) | Delivery::Skipped(_)])
-    };
+    let has_failed = |thread: &String| node.world.failed_links.lock().contains(thread);
 
     node.world.provider(MAIL, |provider| provider.errors.push(rejection("550 no such user")));
     assert!(has_failed(&send_link("refused").await));

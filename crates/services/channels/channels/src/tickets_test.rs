@@ -154,6 +154,12 @@ impl Tickets for World {
         delivery: &Delivery,
         _: Option<(u32, &service_kit::Transaction)>,
     ) -> Result<bool, Refusal> {
+        if id.starts_with(service_kit::CONFIRMATION_THREAD_PREFIX) {
+            if matches!(delivery, Delivery::Failed(_) | Delivery::Skipped(_)) {
+                self.failed_links.lock().push(id.to_owned());
+            }
+            return Ok(false);
+        }
         self.ticket(id, |ticket| {
             let is_older = matches!(delivery, Delivery::Held(_) | Delivery::Sent)
                 && !matches!(
