@@ -146,7 +146,7 @@ pub(crate) async fn start(
         addresses,
         console,
         routes: registry.routes,
-        runner: Runner::start(context, registry.workers, registry.timers),
+        runner: Runner::start(context, registry.workers, registry.jobs),
         metrics: registry.metrics,
     })
 }

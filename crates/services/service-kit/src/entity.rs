@@ -29,7 +29,7 @@ pub trait Entity: prost::Message + Default + Clone + Listed + 'static {
         Vec::new()
     }
 
-    /// Returns when the kind's [`Timer`](crate::Timer) fires, in Unix milliseconds, or 0 for never.
+    /// Returns when the kind's [`Job`](crate::Job) runs, in Unix milliseconds, or 0 for never.
     fn due_at_ms(&self) -> u64 {
         0
     }

@@ -2,7 +2,7 @@
 //! workers and timers.
 //!
 //! A service declares its data as [`Entity`] and [`Settings`] types, reads and writes them through
-//! [`Store`], and adds its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. A handler runs on
+//! [`Store`], and adds its RPCs, [`Worker`]s and [`Job`]s to the node's [`Registry`]. A handler runs on
 //! the node that receives the call, or on the leader of the cell that it [declares](declare_handlers).
 //! Workers and timers run on the leader. [`testing`] provides the same interfaces in memory.
 //!
@@ -14,6 +14,7 @@ pub mod address_form;
 mod addresses;
 pub mod agent_plans;
 mod api;
+mod backoff;
 pub mod block_list;
 mod breaker;
 #[cfg(test)]
@@ -41,6 +42,7 @@ mod former_periods;
 mod given_addresses;
 mod identities;
 mod idle;
+mod job;
 pub mod kinds;
 mod links;
 #[cfg(test)]
@@ -132,6 +134,7 @@ pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
 pub use first_name::first_name;
 pub use given_addresses::{GivenAddress, contact_address};
+pub use job::{AnyJob, Job, Next};
 pub use keyring::token;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
@@ -178,7 +181,7 @@ pub use requests::visibility::{
 };
 pub use resident_text::{ResidentText, TextHome};
 pub use retry::RetryPolicy;
-pub use runner::{METRICS, Runner, Timer, Worker};
+pub use runner::{METRICS, Runner, Worker};
 pub use sends::{SendGuard, SendsInFlight};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};

@@ -495,17 +495,24 @@ pub trait KeptFiles: Send + Sync {
         Err(requests::errors::internal("this store has no paths"))
     }
 
-    /// Keeps an uploaded asset until it is deleted. This is idempotent.
+    /// Checks that a caller has uploaded an asset.
     ///
     /// # Errors
-    /// Returns `NOT_FOUND` if there is none with this ID, or if `uploader` has not uploaded it. Pass
-    /// `None` only for a caller who may read the asset already, because an ID proves nothing.
-    async fn keep_asset(
+    /// Returns `NOT_FOUND` if they have not, as for an asset that does not exist.
+    async fn check_upload(
         &self,
         kind: AssetKind,
         id: &str,
-        _uploader: Option<&Principal>,
+        _uploader: &Principal,
     ) -> Result<(), Refusal> {
+        self.get_asset(kind, id).await.map(drop)
+    }
+
+    /// Keeps an uploaded asset until it is deleted. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is none with this ID.
+    async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
         self.get_asset(kind, id).await.map(drop)
     }
 

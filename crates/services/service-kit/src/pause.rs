@@ -9,7 +9,7 @@ use crate::{Entity as _, MINUTE_MS, Snapshot, Store, Transaction};
 const SPREAD_MS: u64 = 5 * MINUTE_MS;
 
 /// While this record exists in the control group, channels are not polled or probed, and
-/// [outbound timers](crate::Timer::is_outbound) do not fire.
+/// [outbound jobs](crate::Job::IS_OUTBOUND) do not run.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OutboundPause {
     /// The backup that the cluster was restored from.

@@ -11,7 +11,7 @@ use requests::errors::message_malformed;
 use requests::field_limits;
 use requests::methods::{Handlers, MethodTable};
 
-use crate::{Timer, Worker};
+use crate::{AnyJob, Worker};
 
 /// Includes the messages that the crate's build script has generated.
 ///
@@ -95,8 +95,8 @@ pub struct Registry {
     pub methods: MethodTable,
     /// The consumers of the event feeds.
     pub workers: Vec<Arc<dyn Worker>>,
-    /// The handlers of due records.
-    pub timers: Vec<Arc<dyn Timer>>,
+    /// The work for due records. Each is a [`Job`](crate::Job).
+    pub jobs: Vec<Arc<dyn AnyJob>>,
     /// Plain HTTP routes on the API port, such as a provider's webhook. They bypass authentication
     /// and rate limits, so each one checks its own signature and bounds its own work. The cluster's
     /// own pages may call them across origins.

@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use records::{Key, Query, Record};
+use records::{Key, Query};
 use types::routing_config::Residency;
 use types::version::VERSION_11;
 
 use crate::{
-    CONTROL_GROUP, DAY_MS, Entity, HOUR_MS, Scan, ServiceContext, Stored, Timer, Transaction,
+    CONTROL_GROUP, DAY_MS, Entity, HOUR_MS, Job, Next, Scan, ServiceContext, Stored, Transaction,
 };
 
 /// How often the control group's leader looks for words that belong in a cell.
@@ -174,30 +174,26 @@ impl ServiceContext {
 pub(crate) struct OrphanSweeper(pub(crate) ServiceContext);
 
 #[async_trait::async_trait]
-impl Timer for OrphanSweeper {
-    fn kind(&self) -> &'static str {
-        ResidentText::KIND
-    }
+impl Job for OrphanSweeper {
+    type Record = ResidentText;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(DAY_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(DAY_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.store;
-        let read = Stored::<ResidentText>::decode(due)?;
-        let text = &read.value;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<ResidentText>,
+        writes: &mut Transaction,
+    ) -> Result<Next<ResidentText>, Refusal> {
+        let text = &due.value;
         let holder = Query::Get(Key::new(&text.holder_kind, &text.holder_id));
-        let holder = store.record(CONTROL_GROUP, holder).await?;
+        let holder = self.0.store.record(CONTROL_GROUP, holder).await?;
 
-        let mut writes = Transaction::default();
+        writes.use_reserve().may_wait();
         if holder.is_some_and(|holder| String::from_utf8_lossy(&holder.value).contains(&text.id)) {
             let check_wall_ms = self.0.now_ms() + DAY_MS;
-            writes.update(&read, &ResidentText { check_wall_ms, ..text.clone() });
-        } else {
-            writes.require_unchanged(&read).delete::<ResidentText>(&text.id);
+            return Ok(Next::Again(ResidentText { check_wall_ms, ..text.clone() }));
         }
-        writes.use_reserve().may_wait();
-        store.commit(group, writes).await.map(drop)
+        Ok(Next::Done)
     }
 }

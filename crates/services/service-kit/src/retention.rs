@@ -11,7 +11,7 @@ use requests::retention::Retention;
 use tokio::time::{sleep, timeout};
 
 use crate::deletion_log::DeletionLog;
-use crate::{ServiceContext, Settings, Snapshot, Timer, Transaction, not_allowed};
+use crate::{AnyJob, ServiceContext, Settings, Snapshot, Transaction, not_allowed};
 
 /// How often a leader looks for expired records.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ pub(crate) struct Enforcer<'a> {
     pub(crate) context: &'a ServiceContext,
     pub(crate) group: u32,
     pub(crate) replica: &'a dyn RecordReplica,
-    pub(crate) timers: &'a [Arc<dyn Timer>],
+    pub(crate) jobs: &'a [Arc<dyn AnyJob>],
 }
 
 impl Enforcer<'_> {
@@ -120,12 +120,12 @@ impl Enforcer<'_> {
             return Ok(0);
         };
         let kind = first.key.kind();
-        let timer = self.timers.iter().find(|timer| timer.kind() == kind && timer.cascades());
-        if let Some(timer) = timer {
-            if timer.is_outbound() && store.is_outbound_paused() {
+        if let Some(job) = self.jobs.iter().find(|job| job.kind() == kind && job.cascades()) {
+            if job.is_outbound() && store.is_outbound_paused() {
                 return Ok(0);
             }
-            let firing = Vec::from_iter(batch.iter().map(|record| timer.fire(self.group, record)));
+            let firing =
+                Vec::from_iter(batch.iter().map(|record| job.fire(store, self.group, record)));
             for result in join_all(firing).await {
                 result?;
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub struct RetryPolicy {
     first_ms: u64,
     factor: u64,
-    /// The longest delay in milliseconds, and so the [horizon](crate::Timer::horizon_ms) of a timer.
+    /// The longest delay in milliseconds, and so the [horizon](crate::Job::HORIZON_MS) of a job.
     pub delay_ms_max: u64,
     /// The most attempts, including the first.
     pub attempts_max: u32,
@@ -19,7 +19,7 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The schedule on which the runner repeats a worker or a timer that has failed.
+    /// The schedule on which the runner repeats a worker or a job that has failed, before it backs off.
     pub const RUNNER: Self = Self::fixed(1_000);
 
     /// Creates a policy that always waits for `delay_ms`.

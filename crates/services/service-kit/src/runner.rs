@@ -1,8 +1,8 @@
-//! Runs workers, timers and retention for the groups that this node leads.
+//! Runs workers, jobs and retention for the groups that this node leads.
 //!
 //! All progress is stored in records, so a new leader continues where the previous one stopped. A
 //! worker's writes commit together with its cursor, so they take effect exactly once. A worker may
-//! see an event again, and a timer may fire again, after a failover.
+//! see an event again, and a job may run again, after a failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,9 +18,11 @@ use ports::{Causes, Effect, ProblemSource, Quota, RecordReplica, Scope};
 use proto_api::v1::Refusal;
 use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, Records, limits};
 use requests::CONTROL_GROUP;
+use requests::errors::is_transient;
 use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 use tokio::time::{Instant, sleep};
 
+use crate::backoff::{Backoffs, Delayed};
 use crate::cursor::Cursor;
 use crate::deletion_log::DeletionLog;
 use crate::entity::Snapshot;
@@ -29,7 +31,7 @@ use crate::resident_text::OrphanSweeper;
 use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
-use crate::{ServiceContext, Span, former_periods};
+use crate::{AnyJob, ServiceContext, Span, former_periods};
 
 /// The shortest time between two looks for new events and due timers. This batches the work, so that
 /// a busy cell writes a few extra log entries per second and not one per event.
@@ -48,8 +50,8 @@ const TRIMMED_EVENTS_MAX: u64 = 5_000;
 const FEED_BYTES_MIN: u64 = 32 << 20;
 /// How far a timer may exceed its horizon, because another node's time differs slightly.
 const HORIZON_MARGIN_MS: u64 = 60_000;
-/// Maximum number of timers of one kind that run at the same time in one group.
-const CONCURRENT_TIMERS_MAX: usize = 64;
+/// Maximum number of jobs of one kind that run at the same time in one group.
+const CONCURRENT_JOBS_MAX: usize = 64;
 
 /// A consumer of every group's event feed.
 pub trait Worker: Send + Sync + 'static {
@@ -91,54 +93,6 @@ pub trait Worker: Send + Sync + 'static {
         event: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal>;
-}
-
-/// The handler for the due records of one kind.
-#[async_trait::async_trait]
-pub trait Timer: Send + Sync + 'static {
-    /// Returns the record kind.
-    fn kind(&self) -> &'static str;
-
-    /// Returns true if the timer changes something outside the cluster, such as by sending a
-    /// message. It then waits during an [`OutboundPause`](crate::OutboundPause).
-    fn is_outbound(&self) -> bool {
-        false
-    }
-
-    /// Returns true if the timer can run within [`Store::as_leader`](crate::Store::as_leader), which
-    /// spares it a round trip for each read.
-    fn reads_as_leader(&self) -> bool {
-        false
-    }
-
-    /// Returns true if firing would delete data because of its age. The timer then waits while the
-    /// date is in doubt.
-    fn deletes(&self, _due: &Record) -> bool {
-        false
-    }
-
-    /// Returns true if a record needs more than a plain delete when the period of its
-    /// [`DataClass`](crate::DataClass) ends. The timer then fires for it, even if it is not due.
-    fn cascades(&self) -> bool {
-        false
-    }
-
-    /// Returns how far ahead a timer of this kind is ever set, in milliseconds, unless it can be set
-    /// for any date. A timer that is further ahead was set before the clock stepped back, and fires
-    /// at once.
-    fn horizon_ms(&self) -> Option<u64> {
-        None
-    }
-
-    /// Returns false to leave a due record for later, for example because its destination is busy.
-    /// `running` are the records whose timers are running in this group.
-    fn admits(&self, _due: &Record, _running: &mut dyn Iterator<Item = &Record>) -> bool {
-        true
-    }
-
-    /// Handles a due record, and then deletes or reschedules it through the store. Otherwise the
-    /// timer fires again a second later. The future is dropped if this node stops leading the group.
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal>;
 }
 
 const fn gauge(
@@ -280,50 +234,54 @@ impl Batch {
 /// The state of one kind's timers.
 #[derive(Default)]
 struct DueTimers {
-    /// The records whose timers may start now.
+    /// The records whose jobs may start now.
     admitted: Vec<Arc<Record>>,
-    /// True if any timer is due, even if it is running or was not admitted.
+    /// True if any record is due and not delayed, even if it is running or was not admitted.
     has_due: bool,
     next_due_ms: Option<u64>,
+    /// When the first delayed record may run again.
+    delayed_until: Option<Instant>,
 }
 
 impl DueTimers {
-    /// Selects due timers that are neither `running` nor among those that have `failed`.
+    /// Selects due records that are not `running`, have not just `failed`, and are not `delayed`.
     fn select(
         records: &Records,
-        timer: &dyn Timer,
+        job: &dyn AnyJob,
         clock: &dyn WallClock,
         mut running: BTreeMap<Key, Arc<Record>>,
         failed: &BTreeSet<Key>,
+        delayed: &Delayed,
     ) -> Self {
         let now_ms = if clock.is_settled() { clock.now_ms() } else { 0 };
         let may_delete = clock.may_delete();
-        let mut timers = records.timers(timer.kind()).peekable();
+        let timers = records.timers(job.kind());
+        let mut timers = timers.filter(|record| !delayed.contains(record)).peekable();
         let next_due_ms = timers.peek().map(|record| record.due_at_ms);
         let due = timers.take_while(|record| record.due_at_ms <= now_ms);
-        let mut due = due.filter(|record| may_delete || !timer.deletes(record)).peekable();
+        let mut due = due.filter(|record| may_delete || !job.would_delete(record)).peekable();
         let has_due = due.peek().is_some();
         let mut admitted = Vec::new();
         for record in due.filter(|record| !failed.contains(&record.key)).take(10 * BATCH_MAX) {
-            if running.len() == CONCURRENT_TIMERS_MAX {
+            if running.len() == CONCURRENT_JOBS_MAX {
                 break;
             }
             if !running.contains_key(&record.key)
-                && timer.admits(&record, &mut running.values().map(Arc::as_ref))
+                && job.would_admit(&record, &mut running.values().map(Arc::as_ref))
             {
                 running.insert(record.key.clone(), record.clone());
                 admitted.push(record);
             }
         }
-        Self { admitted, has_due, next_due_ms }
+        Self { admitted, has_due, next_due_ms, delayed_until: delayed.until }
     }
 }
 
-/// Runs a node's workers and timers.
+/// Runs a node's workers and jobs.
 pub struct Runner {
     context: ServiceContext,
     workers: Vec<Arc<dyn Worker>>,
-    timers: Vec<Arc<dyn Timer>>,
+    jobs: Vec<Arc<dyn AnyJob>>,
     /// The last event that each worker has handled on this node, by group and worker name.
     positions: Mutex<BTreeMap<(u32, &'static str), u64>>,
     /// Why a worker cannot continue, by group and worker name.
@@ -337,13 +295,13 @@ impl Runner {
     pub fn start(
         context: &ServiceContext,
         workers: Vec<Arc<dyn Worker>>,
-        mut timers: Vec<Arc<dyn Timer>>,
+        mut jobs: Vec<Arc<dyn AnyJob>>,
     ) -> Arc<Self> {
-        timers.push(Arc::new(OrphanSweeper(context.clone())));
+        jobs.push(Arc::new(OrphanSweeper(context.clone())));
         let runner = Arc::new(Self {
             context: context.clone(),
             workers,
-            timers,
+            jobs,
             positions: Mutex::default(),
             stalls: Mutex::default(),
             earliest_timers: Mutex::default(),
@@ -382,7 +340,7 @@ impl Runner {
     async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
         let idle = IdleLoops::default();
         let retention =
-            Enforcer { context: &self.context, group, replica: &*replica, timers: &self.timers };
+            Enforcer { context: &self.context, group, replica: &*replica, jobs: &self.jobs };
         let mut loops: Vec<BoxFuture<'_, ()>> = vec![
             Box::pin(self.run_maintenance(group, &*replica)),
             Box::pin(retention.run()),
@@ -392,8 +350,8 @@ impl Runner {
         for worker in &self.workers {
             loops.push(Box::pin(self.run_worker(group, &*replica, worker, &idle)));
         }
-        for timer in &self.timers {
-            loops.push(Box::pin(self.run_timer(group, &*replica, timer, &idle)));
+        for job in &self.jobs {
+            loops.push(Box::pin(self.run_jobs(group, &*replica, job, &idle)));
         }
         join_all(loops).await;
     }
@@ -483,57 +441,76 @@ impl Runner {
         Ok(end)
     }
 
-    async fn run_timer(
+    async fn run_jobs(
         &self,
         group: u32,
         replica: &dyn RecordReplica,
-        timer: &Arc<dyn Timer>,
+        job: &Arc<dyn AnyJob>,
         idle: &IdleLoops,
     ) {
         // Only a restore creates the pause, so it cannot begin later.
-        while timer.is_outbound() && self.context.store.is_outbound_paused() {
+        while job.is_outbound() && self.context.store.is_outbound_paused() {
             sleep(UPKEEP_INTERVAL).await;
         }
         let causes = replica.causes();
         let mut firing = FuturesUnordered::new();
         let mut running = BTreeMap::<Key, Arc<Record>>::new();
-        // The timers that have failed wait until every other due timer has had its turn.
+        // The records that have failed wait until every other due record has had its turn.
         let mut failed = BTreeSet::<Key>::new();
+        let mut backoffs = Backoffs::default();
         loop {
             let records = replica.records();
             let revision = records.revision();
-            let due = match self.due_timers(records, timer, &running, &failed).await {
+            let delayed = backoffs.delayed();
+            let due = match self.due_timers(records, job, &running, &failed, delayed).await {
                 Ok(due) => due,
                 Err(_) => {
                     sleep(RetryPolicy::RUNNER.delay(1)).await;
                     continue;
                 }
             };
+
             for record in due.admitted {
                 running.insert(record.key.clone(), record.clone());
                 let cause = causes.fire(&record);
-                let span = Span::job(&self.context.env.tracer, cause, "timer", timer.kind());
-                firing.push(fire(&self.context.store, group, &**timer, record, span));
+                let span = Span::job(&self.context.env.tracer, cause, "timer", job.kind());
+                firing.push(fire(&self.context.store, group, &**job, record, span));
             }
-            if running.len() < CONCURRENT_TIMERS_MAX {
+            if running.len() < CONCURRENT_JOBS_MAX {
                 failed.clear();
             }
+
             if running.is_empty() && !due.has_due {
-                idle.wait(revision, due.next_due_ms).await;
+                let changed = idle.wait(revision, due.next_due_ms);
+                match due.delayed_until {
+                    Some(until) => tokio::time::timeout_at(until, changed).await.unwrap_or(()),
+                    None => changed.await,
+                }
                 continue;
             }
+
             let next_poll = Instant::now() + POLL_INTERVAL;
             while let Ok(Some(fired)) = tokio::time::timeout_at(next_poll, firing.next()).await {
-                let (record, has_failed) = fired;
+                let (record, attempt) = fired;
                 running.remove(&record.key);
-                failed.extend(has_failed.then(|| record.key.clone()));
+                if attempt != Attempt::Advanced {
+                    failed.insert(record.key.clone());
+                }
+                if attempt == Attempt::Blocked {
+                    backoffs.note_failure(&record);
+                } else {
+                    backoffs.forget(&record);
+                }
                 if firing.is_empty() {
                     break;
                 }
             }
+
             if firing.is_empty() {
                 // With work left over, the next batch starts as soon as this one has finished.
-                let left = self.due_timers(replica.records(), timer, &running, &failed).await;
+                let delayed = backoffs.delayed();
+                let left =
+                    self.due_timers(replica.records(), job, &running, &failed, delayed).await;
                 if left.is_ok_and(|left| left.has_due) {
                     sleep(POLL_INTERVAL / 20).await;
                 } else {
@@ -546,19 +523,20 @@ impl Runner {
     async fn due_timers(
         &self,
         records: Records,
-        timer: &Arc<dyn Timer>,
+        job: &Arc<dyn AnyJob>,
         running: &BTreeMap<Key, Arc<Record>>,
         failed: &BTreeSet<Key>,
+        delayed: Delayed,
     ) -> Result<DueTimers, Refusal> {
-        if records.usage_of(timer.kind()).records == 0 {
+        if records.usage_of(job.kind()).records == 0 {
             return Ok(DueTimers::default());
         }
-        let timer = timer.clone();
+        let job = job.clone();
         let clock = self.context.env.clock.clone();
         let running = running.clone();
         let failed = failed.clone();
         let select = move |records: &Snapshot| {
-            Ok(DueTimers::select(&records.0, &*timer, &*clock, running, &failed))
+            Ok(DueTimers::select(&records.0, &*job, &*clock, running, &failed, &delayed))
         };
         self.context.store.read(records, select).await
     }
@@ -607,7 +585,7 @@ impl Runner {
 
     fn observe(&self, group: u32, records: &Snapshot) {
         self.workers.iter().for_each(|worker| worker.observe(group, records));
-        for kind in self.timers.iter().map(|timer| timer.kind()) {
+        for kind in self.jobs.iter().map(|job| job.kind()) {
             // A timer that is due at once has no time to measure from.
             let earliest = records.0.timers_from(kind, 2).next();
             let due_at_ms = earliest.map_or(u64::MAX, |record| record.due_at_ms);
@@ -615,16 +593,16 @@ impl Runner {
         }
     }
 
-    /// Makes the timers due that are beyond their kind's [horizon](Timer::horizon_ms).
+    /// Makes the timers due that are beyond their kind's [horizon](crate::Job::HORIZON_MS).
     fn misdated_timers(&self, records: &Records) -> Transaction {
         let clock = &self.context.env.clock;
         if !clock.is_settled() {
             return Transaction::default();
         }
         let now_ms = clock.now_ms();
-        let misdated = self.timers.iter().filter_map(|timer| {
-            let latest_ms = now_ms + timer.horizon_ms()? + HORIZON_MARGIN_MS;
-            Some(records.timers_from(timer.kind(), latest_ms))
+        let misdated = self.jobs.iter().filter_map(|job| {
+            let latest_ms = now_ms + job.horizon_ms()? + HORIZON_MARGIN_MS;
+            Some(records.timers_from(job.kind(), latest_ms))
         });
         let mut writes = Transaction::default();
         for record in misdated.flatten().take(BATCH_MAX / 2) {
@@ -724,7 +702,7 @@ impl Runner {
                     );
                 }
             }
-            let kinds: BTreeSet<_> = self.timers.iter().map(|timer| timer.kind()).collect();
+            let kinds: BTreeSet<_> = self.jobs.iter().map(|job| job.kind()).collect();
             for kind in kinds.into_iter().filter(|_| replica.is_leader()) {
                 let oldest = self.earliest_timers.lock().get(&(group, kind)).copied();
                 let oldest = oldest.unwrap_or(now_ms);
@@ -781,40 +759,56 @@ impl ProblemSource for Runner {
     }
 }
 
-/// Fires a timer, and returns its record and whether it failed, which is when the record is
-/// unchanged. After a failure, it first waits for the retry delay.
+/// How one run of a job has left its record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    /// The record has changed or is gone.
+    Advanced,
+    /// The job waits, or has failed for a reason that passes by itself. It is not delayed further,
+    /// because customers wait for many jobs when an outage ends.
+    Interrupted,
+    /// The job has failed for a reason that may last for days.
+    Blocked,
+}
+
+/// Runs a job once. If the record is unchanged, the job keeps its slot for the retry delay, which
+/// bounds the attempts per second however many records fail.
 async fn fire(
     store: &crate::Store,
     group: u32,
-    timer: &dyn Timer,
+    job: &dyn AnyJob,
     record: Arc<Record>,
     span: Span,
-) -> (Arc<Record>, bool) {
+) -> (Arc<Record>, Attempt) {
     let firing = async {
-        if timer.reads_as_leader() {
-            store.as_leader(timer.kind(), group, timer.fire(group, &record)).await
+        if job.reads_as_leader() {
+            store.as_leader(job.kind(), group, job.fire(store, group, &record)).await
         } else {
-            timer.fire(group, &record).await
+            job.fire(store, group, &record).await
         }
     };
-    let result = span.run(Scope::background(timer.kind()).run(firing)).await;
+    let result = span.run(Scope::background(job.kind()).run(firing)).await;
     span.end(&result);
-    if let Err(refused) = result {
-        store.failures.note_in(timer.kind(), "run a timer", &refused);
+    if let Err(refused) = &result {
+        store.failures.note_in(job.kind(), "run a timer", refused);
     }
+
     let key = record.key.clone();
     let latest = store.read_local(group, move |records| Ok(records.0.get(&key))).await;
-    let has_failed = match latest {
-        Ok(latest) => latest.is_some_and(|latest| latest.revision == record.revision),
-        Err(_) => true,
-    };
-    if has_failed {
-        sleep(RetryPolicy::RUNNER.delay(1)).await;
+    let has_advanced =
+        latest.is_ok_and(|latest| latest.is_none_or(|latest| latest.revision != record.revision));
+    if has_advanced {
+        return (record, Attempt::Advanced);
     }
-    (record, has_failed)
+
+    sleep(RetryPolicy::RUNNER.delay(1)).await;
+    match result {
+        Err(refused) if !is_transient(&refused) => (record, Attempt::Blocked),
+        _ => (record, Attempt::Interrupted),
+    }
 }
 
-/// The task that runs one group's workers and timers. Dropping it stops them.
+/// The task that runs one group's workers and jobs. Dropping it stops them.
 struct LeaderTask(platform::Task<()>);
 
 impl Drop for LeaderTask {

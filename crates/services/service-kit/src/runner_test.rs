@@ -1,4 +1,4 @@
-//! Tests of workers, timers and retention.
+//! Tests of workers, jobs and retention.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use platform::Certainty;
 use ports::RecordReplica as _;
 use proto_api::v1::Refusal;
-use records::Record;
 use telemetry::metrics::MetricsPage;
 
 use crate::store_test::{Item, item};
@@ -42,22 +41,23 @@ impl Worker for Copier {
 }
 
 /// Counts how often it fires, and then clears the timer.
-struct Counter(Store);
+struct Counter;
 
 #[async_trait::async_trait]
-impl Timer for Counter {
-    fn kind(&self) -> &'static str {
-        Item::KIND
+impl Job for Counter {
+    type Record = Item;
+
+    fn deletes(due: &Item) -> bool {
+        due.name == "deleting"
     }
 
-    fn deletes(&self, due: &Record) -> bool {
-        due.key.id() == "deleting"
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Item>::decode(due)?;
-        let fired = Item { count: due.value.count + 1, due_at_ms: 0, ..due.value.clone() };
-        self.0.commit(group, Transaction::default().update(&due, &fired).clone()).await.map(drop)
+    async fn run(
+        &self,
+        _: u32,
+        due: &Stored<Item>,
+        _: &mut Transaction,
+    ) -> Result<Next<Item>, Refusal> {
+        Ok(Next::Again(Item { count: due.value.count + 1, due_at_ms: 0, ..due.value.clone() }))
     }
 }
 
@@ -191,7 +191,7 @@ async fn only_due_timers_fire_and_only_expired_records_are_deleted() {
     writes.put(&Item { expires_at_ms: 1, ..item("expired") });
     writes.put(&Item { due_at_ms: u64::MAX, expires_at_ms: u64::MAX, ..item("later") });
     context.store.commit(2, writes).await.unwrap();
-    Runner::start(&context, vec![], vec![Arc::new(Counter(context.store.clone()))]);
+    Runner::start(&context, vec![], vec![Arc::new(Counter)]);
     advance().await;
     let items = Snapshot(memory.groups[2].records()).all::<Item>().unwrap();
     let counts: Vec<_> = items.iter().map(|item| (&*item.value.name, item.value.count)).collect();
@@ -223,17 +223,20 @@ async fn quota_is_a_problem_from_80_percent_and_workers_continue_above_it() {
 }
 
 /// Fails for every item except the one named `last`.
-struct Picky(Counter);
+struct Picky;
 
 #[async_trait::async_trait]
-impl Timer for Picky {
-    fn kind(&self) -> &'static str {
-        Item::KIND
-    }
+impl Job for Picky {
+    type Record = Item;
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        match due.key.id() {
-            "last" => self.0.fire(group, due).await,
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Item>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Item>, Refusal> {
+        match due.value.name.as_str() {
+            "last" => Counter.run(group, due, writes).await,
             _ => Err(requests::errors::internal("refused")),
         }
     }
@@ -248,28 +251,28 @@ async fn timers_that_keep_failing_do_not_block_later_ones() {
         writes.put(&Item { due_at_ms: 1, ..item(&name) });
     }
     context.store.commit(1, writes).await.unwrap();
-    let timer = Picky(Counter(context.store.clone()));
-    Runner::start(&context, vec![], vec![Arc::new(timer)]);
+    Runner::start(&context, vec![], vec![Arc::new(Picky)]);
     advance().await;
     let last = context.store.get::<Item>(1, "last").await.unwrap();
     assert_eq!(last.unwrap().value.count, 1);
 }
 
 /// A [`Counter`] whose timers are set at most a minute ahead.
-struct Retrier(Counter);
+struct Retrier;
 
 #[async_trait::async_trait]
-impl Timer for Retrier {
-    fn kind(&self) -> &'static str {
-        Item::KIND
-    }
+impl Job for Retrier {
+    type Record = Item;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(60_000)
-    }
+    const HORIZON_MS: Option<u64> = Some(60_000);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        self.0.fire(group, due).await
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Item>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Item>, Refusal> {
+        Counter.run(group, due, writes).await
     }
 }
 
@@ -304,7 +307,7 @@ async fn nothing_is_deleted_while_the_date_is_in_doubt() {
     }
     writes.put(&Item { expires_at_ms: 1, ..item("expired") });
     context.store.commit(1, writes).await.unwrap();
-    let counter = Arc::new(Counter(context.store.clone()));
+    let counter = Arc::new(Counter);
     Runner::start(&context, vec![], vec![counter]);
     let cell = &memory.groups[1];
 
@@ -327,8 +330,107 @@ async fn timer_that_was_set_before_the_clock_stepped_back_fires() {
         writes.put(&Item { due_at_ms: now_ms + ahead_ms, ..item(name) });
     }
     context.store.commit(1, writes).await.unwrap();
-    let retrier = Arc::new(Retrier(Counter(context.store.clone())));
+    let retrier = Arc::new(Retrier);
     Runner::start(&context, vec![], vec![retrier]);
     advance().await;
     assert_eq!(fired(&memory.groups[1]), ["misdated 1", "soon 0"]);
+}
+
+/// Creates the item `effect`, and then is done or fails with the refusal that the test has set.
+#[derive(Default)]
+struct Finisher {
+    refusal: Mutex<Option<Refusal>>,
+    runs: Mutex<u32>,
+}
+
+#[async_trait::async_trait]
+impl Job for Finisher {
+    type Record = Item;
+
+    fn postpone(failed: &Item, now_ms: u64) -> Option<Item> {
+        let postponed = Item { due_at_ms: now_ms + 3_600_000, ..failed.clone() };
+        (failed.name == "postponing").then_some(postponed)
+    }
+
+    async fn run(
+        &self,
+        _: u32,
+        _: &Stored<Item>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Item>, Refusal> {
+        *self.runs.lock() += 1;
+        writes.put(&item("effect"));
+        self.refusal.lock().clone().map_or(Ok(Next::Done), Err)
+    }
+}
+
+/// Stores an item in cell 1 that is due at once.
+async fn put_due(context: &ServiceContext, name: &str) {
+    let mut writes = Transaction::default();
+    writes.put(&Item { due_at_ms: 1, ..item(name) });
+    context.store.commit(1, writes).await.unwrap();
+}
+
+/// Runs a [`Finisher`] that fails with `refusal` for the item `name`, for five minutes.
+async fn fail_for_long(context: &ServiceContext, name: &str, refusal: Refusal) -> Arc<Finisher> {
+    put_due(context, name).await;
+    let job = Arc::new(Finisher { refusal: Mutex::new(Some(refusal)), ..Finisher::default() });
+    Runner::start(context, vec![], vec![job.clone()]);
+    tokio::time::sleep(Duration::from_secs(300)).await;
+    job
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_of_a_job_commit_only_with_the_deletion_of_its_unchanged_record() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let cell = &memory.groups[1];
+    let read = || cell.records().get(&records::Key::new(Item::KIND, "due")).unwrap();
+    put_due(&context, "due").await;
+    let stale = read();
+    put_due(&context, "due").await;
+
+    Finisher::default().fire(&context.store, 1, &stale).await.unwrap();
+    assert_eq!(fired(cell), ["due 0"]);
+
+    Finisher::default().fire(&context.store, 1, &read()).await.unwrap();
+    assert_eq!(fired(cell), ["effect 0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocked_job_backs_off_and_continues_once_the_cause_is_gone() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let job = fail_for_long(&context, "due", requests::errors::internal("refused")).await;
+    let runs = *job.runs.lock();
+    assert!((10..30).contains(&runs), "{runs} runs");
+    assert_eq!(fired(&memory.groups[1]), ["due 0"]);
+
+    *job.refusal.lock() = None;
+    tokio::time::sleep(Duration::from_secs(62)).await;
+    assert_eq!(fired(&memory.groups[1]), ["effect 0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_is_not_delayed_once_its_record_changes_or_an_outage_ends() {
+    let blocked = requests::errors::internal("refused");
+    let outage = requests::errors::not_leader(None);
+    for (refusal, is_changed) in [(blocked, true), (outage, false)] {
+        let (context, memory) = context(platform::memory::env(1), Config::default());
+        let job = fail_for_long(&context, "due", refusal).await;
+
+        *job.refusal.lock() = None;
+        if is_changed {
+            put_due(&context, "due").await;
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(fired(&memory.groups[1]), ["effect 0"], "changed: {is_changed}");
+        context.stop.cancel();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_job_stores_its_postponed_record_without_its_writes() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let job = fail_for_long(&context, "postponing", requests::errors::internal("refused")).await;
+    assert_eq!(*job.runs.lock(), 1);
+    assert_eq!(fired(&memory.groups[1]), ["postponing 0"]);
 }

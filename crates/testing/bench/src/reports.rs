@@ -115,7 +115,7 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
     let (context, memory) = testing::context(env, config::Config::default());
     let (mut registry, staff) = (Registry::default(), Arc::new(FixedStaff(&[])));
     reporting::register(&context, &mut registry, staff, Arc::new(OneNode));
-    Runner::start(&context, registry.workers, registry.timers);
+    Runner::start(&context, registry.workers, registry.jobs);
     let cell = context.store.replica(1).context("the cell is missing")?;
     // The last day is not over, so the conversations span one day less.
     let gap_ms = u64::from(DAYS - 1) * 86_400_000 / count;

@@ -122,7 +122,7 @@ impl TestNode {
 
     /// Runs the registered workers and timers until `context.stop` is canceled.
     pub fn start_runner(&self) {
-        Runner::start(&self.context, self.registry.workers.clone(), self.registry.timers.clone());
+        Runner::start(&self.context, self.registry.workers.clone(), self.registry.jobs.clone());
     }
 
     /// Returns a new request ID.

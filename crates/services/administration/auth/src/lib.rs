@@ -152,7 +152,7 @@ pub async fn register(
         visitors::declare,
     ];
     registry.serve(&v1::SCHEMA, &handlers, auth.clone());
-    registry.timers.push(Arc::new(mail::NoticeTimer(auth.clone())));
+    registry.jobs.push(Arc::new(mail::NoticeJob(auth.clone())));
     let watcher = authenticator::announce_changes(auth.clone());
     context.env.edge.spawn("credentials", watcher).detach();
     Ok(auth)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{
-    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored,
-    Timer, Transaction, locales, not_allowed,
+    Address, DAY_MS, Job, Next, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored,
+    Transaction, locales, not_allowed,
 };
 
 use crate::stored::PasswordNotice;
@@ -124,23 +124,21 @@ async fn announce(auth: &Auth, notice: &PasswordNotice) -> Result<(), Refusal> {
 }
 
 /// Moves each [`PasswordNotice`] to the outbox, at least once.
-pub(crate) struct NoticeTimer(pub(crate) Arc<Auth>);
+pub(crate) struct NoticeJob(pub(crate) Arc<Auth>);
 
 #[async_trait::async_trait]
-impl Timer for NoticeTimer {
-    fn kind(&self) -> &'static str {
-        PasswordNotice::KIND
-    }
+impl Job for NoticeJob {
+    type Record = PasswordNotice;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
+    const HORIZON_MS: Option<u64> = Some(0);
 
-    async fn fire(&self, group: u32, due: &records::Record) -> Result<(), Refusal> {
-        let notice = Stored::<PasswordNotice>::decode(due)?.value;
-        announce(&self.0, &notice).await?;
-        let mut transaction = Transaction::default();
-        transaction.delete::<PasswordNotice>(&notice.id);
-        self.0.context.store.commit(group, transaction).await.map(drop)
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<PasswordNotice>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<PasswordNotice>, Refusal> {
+        announce(&self.0, &due.value).await?;
+        Ok(Next::Done)
     }
 }

@@ -399,7 +399,7 @@ async fn announcement_waits_for_a_removed_mailbox_with_growing_delays() {
     auth.context.cluster = Arc::new(WithoutAccount(node.context.cluster.clone(), "mail"));
     mailbox.lookups.store(0, Ordering::Relaxed);
 
-    Runner::start(&node.context, vec![], vec![Arc::new(crate::mail::NoticeTimer(Arc::new(auth)))]);
+    Runner::start(&node.context, vec![], vec![Arc::new(crate::mail::NoticeJob(Arc::new(auth)))]);
     tokio::time::sleep(Duration::from_secs(600)).await;
 
     // Each attempt looks the mailbox up once.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join, try_join_all};
 use proto_api::v1::{ErrorReason, Refusal};
-use records::Record;
 use requests::errors::refusal;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, MINUTE_MS, Order, Registry, RetryPolicy, Scan, Stored, Timer,
+    CONTROL_GROUP, Entity as _, MINUTE_MS, Next, Order, Registry, RetryPolicy, Scan, Stored,
     Transaction, group_name,
 };
 use tokio::time::{Instant, sleep};
@@ -31,62 +30,64 @@ const PURGE_WAIT: Duration = Duration::from_secs(15 * 60);
 const PURGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
-    registry.timers.push(Arc::new(Scheduler(service.clone())));
-    registry.timers.push(Arc::new(Runner(service.clone())));
+    registry.jobs.push(Arc::new(Scheduler(service.clone())));
+    registry.jobs.push(Arc::new(Runner(service.clone())));
 }
 
 struct Scheduler(Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Scheduler {
-    fn kind(&self) -> &'static str {
-        Schedule::KIND
-    }
+impl service_kit::Job for Scheduler {
+    type Record = Schedule;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        _due: &Stored<Schedule>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Schedule>, Refusal> {
         let service = &*self.0;
-        let due = Stored::<Schedule>::decode(due)?;
         let interval_ms = service.settings().await?.interval_ms;
-        let (mut writes, delay_ms) = match service.start("", &CreateBackupRequest::default()).await
-        {
-            Ok((writes, _)) => (writes, interval_ms),
+        let delay_ms = match service.start("", &CreateBackupRequest::default()).await {
+            Ok((started, _)) => {
+                writes.append(started);
+                interval_ms
+            }
             Err(refused) if refused.reason() == ErrorReason::WrongState => {
-                (Transaction::default(), interval_ms.min(RETRY.delay_ms_max))
+                interval_ms.min(RETRY.delay_ms_max)
             }
             Err(refused) => return Err(refused),
         };
-        let due_wall_ms = service.context.now_ms() + delay_ms;
-        writes.update(&due, &Schedule { due_wall_ms }).use_reserve();
-        service.context.store.commit(group, writes).await.map(drop)
+
+        writes.use_reserve();
+        Ok(Next::Again(Schedule { due_wall_ms: service.context.now_ms() + delay_ms }))
     }
 }
 
 struct Runner(Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Runner {
-    fn kind(&self) -> &'static str {
-        CatalogEntry::KIND
-    }
+impl service_kit::Job for Runner {
+    type Record = CatalogEntry;
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<CatalogEntry>,
+        writes: &mut Transaction,
+    ) -> Result<Next<CatalogEntry>, Refusal> {
         let service = &*self.0;
-        let due = Stored::<CatalogEntry>::decode(due)?;
-        let store = &service.context.store;
-        let mut writes = Transaction::default();
         writes.use_reserve();
         if due.value.cluster_id != service.context.cluster_id {
-            writes.delete::<CatalogEntry>(&due.value.id());
+            Ok(Next::Done)
         } else if due.value.is_running() {
-            return service.run(due).await;
+            service.run(due.clone()).await?;
+            Ok(Next::Written)
         } else {
-            writes.update(&due, &service.verify(due.value.clone()).await?);
+            service.verify(due.value.clone()).await.map(Next::Again)
         }
-        store.commit(group, writes).await.map(drop)
     }
 }
 

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use records::{Key, Query, Record};
+use records::{Key, Query};
 use requests::errors::refusal;
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, OutboundPause, Snapshot, Store, Stored, Timer, Transaction,
+    CONTROL_GROUP, DAY_MS, Entity as _, Next, OutboundPause, Snapshot, Store, Stored, Transaction,
     group_name,
 };
 
@@ -165,27 +165,24 @@ pub(crate) fn interval_ms(store: &Store) -> u64 {
     stored.settings.map_or(0, |settings| settings.interval_ms)
 }
 
-/// The timer of [`ExportSchedule`].
+/// The job of [`ExportSchedule`].
 pub(crate) struct Exporter(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Exporter {
-    fn kind(&self) -> &'static str {
-        ExportSchedule::KIND
-    }
+impl service_kit::Job for Exporter {
+    type Record = ExportSchedule;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
+    const HORIZON_MS: Option<u64> = Some(DAY_MS);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(DAY_MS)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<ExportSchedule>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<ExportSchedule>, Refusal> {
         let context = &self.0.context;
         let store = &context.store;
-        let due = Stored::<ExportSchedule>::decode(due)?;
         let settings = store.settings::<ExportSettings>(ID).await?.value.settings;
         let settings = settings.unwrap_or_default();
         let read = store.get::<ExportStatus>(group, ID).await?;
@@ -193,10 +190,11 @@ impl Timer for Exporter {
 
         let claimed = ExportStatus { claimed: true, ..before.clone() };
         let mut claim = Transaction::default();
-        claim.require_unchanged(&due).create_or_update(read.as_ref(), &claimed);
+        claim.require_unchanged(due).create_or_update(read.as_ref(), &claimed);
         let Some(revision) = store.commit(group, claim).await? else {
-            return Ok(());
+            return Ok(Next::Wait);
         };
+
         let destinations = settings.destinations();
         let export = self.0.export_groups(&destinations, &due.value.adopt_url, &before);
         let parts = Box::pin(export).await;
@@ -205,22 +203,21 @@ impl Timer for Exporter {
         } else {
             settings.interval_ms.min(RETRY.delay_ms_max)
         };
+
+        // The result has its own commit, because a request in the meantime changes the schedule. That
+        // then stays due.
         let finished = ExportStatus { claimed: false, parts };
         let mut result = Transaction::default();
         result.update(&Stored { value: claimed, revision }, &finished);
         if store.commit(group, result).await?.is_none() {
-            return Ok(());
+            return Ok(Next::Wait);
         }
 
-        // A request that arrived in the meantime has changed the schedule, which then stays due.
-        let mut next = Transaction::default();
         if delay_ms == 0 {
-            next.require_unchanged(&due).delete::<ExportSchedule>(ID);
-        } else {
-            let due_wall_ms = context.now_ms() + delay_ms;
-            next.update(&due, &ExportSchedule { due_wall_ms, adopt_url: String::new() });
+            return Ok(Next::Done);
         }
-        store.commit(group, next).await.map(drop)
+        let due_wall_ms = context.now_ms() + delay_ms;
+        Ok(Next::Again(ExportSchedule { due_wall_ms, adopt_url: String::new() }))
     }
 }
 

@@ -4,29 +4,31 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use proto_api::v1::Refusal;
-use records::Record;
 use service_kit::endings::{Ending, RestoredEndings};
-use service_kit::{Entity as _, Order, Scan, ServiceContext, Timer, Transaction};
+use service_kit::{Entity as _, Job, Next, Order, Scan, ServiceContext, Stored, Transaction};
 
-/// The timer of [`RestoredEndings`].
+/// The job of [`RestoredEndings`].
 pub(crate) struct Replayer(pub(crate) ServiceContext);
 
 #[async_trait::async_trait]
-impl Timer for Replayer {
-    fn kind(&self) -> &'static str {
-        RestoredEndings::KIND
-    }
+impl Job for Replayer {
+    type Record = RestoredEndings;
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.store;
-        let prefix = due.key.id().trim_end_matches('0');
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<RestoredEndings>,
+        writes: &mut Transaction,
+    ) -> Result<Next<RestoredEndings>, Refusal> {
+        let prefix = due.value.id.trim_end_matches('0');
         let scan = Scan::prefix(RestoredEndings::KIND, Order::Id, prefix);
-        let batches = store.scan_values::<RestoredEndings>(group, scan).await?;
+        let batches = self.0.store.scan_values::<RestoredEndings>(group, scan).await?;
 
-        let mut applied = Transaction::default();
         let mut lacking = BTreeMap::<String, Vec<Ending>>::new();
         for batch in batches {
-            applied.delete::<RestoredEndings>(&batch.id);
+            if batch.id != due.value.id {
+                writes.delete::<RestoredEndings>(&batch.id);
+            }
             for ending in batch.endings {
                 if self.lacks(&ending).await? {
                     lacking.entry(ending.kind.clone()).or_default().push(ending);
@@ -39,8 +41,8 @@ impl Timer for Replayer {
             self.repeat(&kind, &endings).await?;
             tracing::info!(kind, count = endings.len(), "repeated what had ended after the backup");
         }
-        applied.use_reserve();
-        store.commit(group, applied).await.map(drop)
+        writes.use_reserve();
+        Ok(Next::Done)
     }
 }
 

@@ -12,12 +12,11 @@ use std::sync::Arc;
 use keyring::Keyring;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
-use records::Record;
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::endings::{Ending, RestoredEndings};
 use service_kit::erasures::{RestoredErasures, Tombstone, Unlisted};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Store, Stored, Timer,
+    CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Next, Order, RetryPolicy, Scan, Store, Stored,
     Transaction, group_name,
 };
 
@@ -112,36 +111,27 @@ pub(crate) async fn check_applied(store: &Store) -> Result<(), Refusal> {
     Err(refusal(ErrorReason::Conflict, message).retry(requests::limits::RETRY_BUSY_MS))
 }
 
-/// The timer of [`Unlisted`].
+/// The job of [`Unlisted`].
 pub(crate) struct Lister(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Lister {
-    fn kind(&self) -> &'static str {
-        Unlisted::KIND
-    }
+impl service_kit::Job for Lister {
+    type Record = Unlisted;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let context = &self.0.context;
-        let due = Stored::<Unlisted>::decode(due)?;
-        let sent = Box::pin(self.0.send_erasures(group)).await;
-        let mut writes = Transaction::default();
-        match sent {
-            Ok(()) => writes.require_unchanged(&due).delete::<Unlisted>(&due.value.id()),
-            Err(error) => {
-                tracing::warn!(group, %error, "cannot list erasures at the backup destination");
-                writes.update(&due, &Unlisted { due_wall_ms: RETRY.due_ms(1, context.now_ms()) })
-            }
+    async fn run(
+        &self,
+        group: u32,
+        _due: &Stored<Unlisted>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Unlisted>, Refusal> {
+        let Err(error) = Box::pin(self.0.send_erasures(group)).await else {
+            return Ok(Next::Done);
         };
-        context.store.commit(group, writes).await.map(drop)
+        tracing::warn!(group, %error, "cannot list erasures at the backup destination");
+        Ok(Next::Again(Unlisted { due_wall_ms: RETRY.due_ms(1, self.0.context.now_ms()) }))
     }
 }
 

@@ -224,9 +224,9 @@ fn start(
     metrics::register(&service, &registry.metrics);
     watch::start(&service);
     coordinator::register(&service, registry);
-    registry.timers.push(Arc::new(erasures::Lister(service.clone())));
-    registry.timers.push(Arc::new(endings::Replayer(context.clone())));
-    registry.timers.push(Arc::new(data_export::Exporter(service.clone())));
+    registry.jobs.push(Arc::new(erasures::Lister(service.clone())));
+    registry.jobs.push(Arc::new(endings::Replayer(context.clone())));
+    registry.jobs.push(Arc::new(data_export::Exporter(service.clone())));
     registry.serve(&v1::SCHEMA, &[handlers::declare, data_export::declare], service.clone());
     service
 }

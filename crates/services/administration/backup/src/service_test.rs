@@ -203,7 +203,7 @@ impl Fixture {
     fn lead(&self) -> ServiceContext {
         let context =
             ServiceContext { stop: self.context.stop.child_token(), ..self.context.clone() };
-        Runner::start(&context, Vec::new(), self.registry.timers.clone());
+        Runner::start(&context, Vec::new(), self.registry.jobs.clone());
         context
     }
 

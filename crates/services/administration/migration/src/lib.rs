@@ -73,7 +73,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     });
     let receiver: Arc<dyn PeerHandler> = Arc::new(upload::Receiver(service.clone()));
     context.peers.serve(upload::PEER_METHOD, &receiver);
-    registry.timers.push(Arc::new(pull::Puller(service.clone())));
+    registry.jobs.push(Arc::new(pull::Puller(service.clone())));
     let handlers = [export::declare, handlers::declare, upload::declare];
     registry.serve(&v1::SCHEMA, &handlers, Shared { service, _receiver: receiver });
 }

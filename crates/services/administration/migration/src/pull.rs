@@ -8,11 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
-use records::Record;
 use requests::errors::{RefusalExt as _, internal, refusal};
 use service_kit::portable::{File, ImportRun, permanent_problem};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, MINUTE_MS, RetryPolicy, SealedValue, SecretPurpose, Stored, Timer,
+    CONTROL_GROUP, Entity as _, MINUTE_MS, Next, RetryPolicy, SealedValue, SecretPurpose, Stored,
     Transaction, not_allowed,
 };
 use tokio::time::{sleep, timeout};
@@ -267,22 +266,24 @@ impl Job {
     }
 }
 
-/// The timer of [`Job`].
+/// The job of [`Job`].
 pub(crate) struct Puller(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Puller {
-    fn kind(&self) -> &'static str {
-        Job::KIND
-    }
+impl service_kit::Job for Puller {
+    type Record = Job;
 
-    async fn fire(&self, _cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Job>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Job>, Refusal> {
         let service = &*self.0;
-        let due = Stored::<Job>::decode(due)?;
         let mut job = due.value.clone();
         if job.import().is_reading() {
-            let Err(error) = service.import_page(&due).await else {
-                return Ok(());
+            let Err(error) = service.import_page(due).await else {
+                return Ok(Next::Written);
             };
             job.fail(error, service.context.now_ms());
         } else if job.import().state() == ImportState::Waiting {
@@ -291,7 +292,10 @@ impl Timer for Puller {
             service.delete_token(&job).await?;
             job.has_token = false;
         }
-        service.save(&due, job).await.map(drop)
+
+        job.import_mut().updated_wall_ms = service.context.now_ms();
+        writes.use_reserve();
+        Ok(Next::Again(job))
     }
 }
 

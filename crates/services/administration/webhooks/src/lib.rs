@@ -68,15 +68,15 @@ fn register_with(context: &ServiceContext, registry: &mut Registry, sender: Arc<
 
     let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone(), report));
     registry.workers.push(dispatcher.clone());
-    registry.timers.push(Arc::new(timers::DeliveryTimer {
+    registry.jobs.push(Arc::new(timers::DeliveryJob {
         context: context.clone(),
         sender: sender.clone(),
         metrics,
         dispatcher,
         pauses: parking_lot::Mutex::default(),
     }));
-    let cleanup = timers::CleanupTimer(context.clone());
-    registry.timers.push(Arc::new(cleanup));
+    let cleanup = timers::CleanupJob(context.clone());
+    registry.jobs.push(Arc::new(cleanup));
     let service = Service::new(context.clone(), sender);
     registry.serve(&v1::SCHEMA, &[handlers::declare, feed::declare], service);
 }

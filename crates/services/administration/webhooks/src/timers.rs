@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use service_kit::{
-    CONTROL_GROUP, Entity, HOUR_MS, Order, RetryPolicy, Scan, ServiceContext, Stored, Timer,
+    CONTROL_GROUP, Entity, HOUR_MS, Job, Next, Order, RetryPolicy, Scan, ServiceContext, Stored,
     Transaction,
 };
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ const FULL_STORE_PAUSE_MS: u64 = 60_000;
 const CLEANUP_RETRY: RetryPolicy = RetryPolicy::fixed(60_000);
 
 /// Attempts a due delivery, and then deletes it, reschedules it or moves it to the failure list.
-pub(crate) struct DeliveryTimer {
+pub(crate) struct DeliveryJob {
     pub(crate) context: ServiceContext,
     pub(crate) sender: Arc<dyn Sender>,
     pub(crate) metrics: Metrics,
@@ -42,7 +42,7 @@ pub(crate) struct DeliveryTimer {
     pub(crate) pauses: Mutex<BTreeMap<String, u64>>,
 }
 
-impl DeliveryTimer {
+impl DeliveryJob {
     /// Makes one attempt, unless the endpoint has asked for a pause. Returns the delivery's next
     /// version, or `None` if it was delivered.
     async fn attempt(&self, target: &Target, delivery: &Delivery) -> Option<Delivery> {
@@ -77,29 +77,16 @@ impl DeliveryTimer {
         }
         Some(next)
     }
-
-    async fn delete(&self, group: u32, due: &Stored<Delivery>) -> Result<(), Refusal> {
-        let mut writes = Transaction::default();
-        writes.delete::<Delivery>(&due.value.id());
-        self.context.store.commit(group, writes).await.map(drop)
-    }
 }
 
 #[async_trait::async_trait]
-impl Timer for DeliveryTimer {
-    fn kind(&self) -> &'static str {
-        Delivery::KIND
-    }
+impl Job for DeliveryJob {
+    type Record = Delivery;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(2 * RETRY.delay_ms_max)
-    }
+    const HORIZON_MS: Option<u64> = Some(2 * RETRY.delay_ms_max);
+    const IS_OUTBOUND: bool = true;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
-
-    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The only index key of a pending delivery identifies its endpoint.
         let mut total = 0;
         let mut same = 0;
@@ -110,8 +97,12 @@ impl Timer for DeliveryTimer {
         same == 0 || (same < CONCURRENT_MAX && total < SHARED_SLOTS)
     }
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Delivery>::decode(due)?;
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Delivery>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Delivery>, Refusal> {
         let store = &self.context.store;
         let endpoint_id = &due.value.endpoint_id;
         let endpoint = store.local_control().get::<Endpoint>(endpoint_id)?;
@@ -119,30 +110,32 @@ impl Timer for DeliveryTimer {
         let Some((endpoint, target)) = endpoint.zip(target) else {
             // Only the leader can tell a removed webhook from one that is too new for this replica.
             return match store.get::<Endpoint>(CONTROL_GROUP, endpoint_id).await? {
-                Some(_) => Ok(()),
-                None => self.delete(group, &due).await,
+                Some(_) => Ok(Next::Wait),
+                None => Ok(Next::Done),
             };
         };
+
         let target = Target::decode(&target, endpoint.value.allow_private_host)?;
         let Some(next) = self.attempt(&target, &due.value).await else {
-            return self.delete(group, &due).await;
+            return Ok(Next::Done);
         };
-        let mut writes = Transaction::default();
-        writes.update(&due, &next).use_reserve();
-        let committed = store.commit(group, writes).await;
-        // A delivery that cannot be rescheduled stays due, and would be sent again every second.
+
+        // A delivery that cannot be rescheduled stays due, so its endpoint is paused instead.
+        let mut rescheduling = Transaction::default();
+        rescheduling.update(due, &next).use_reserve();
+        let committed = store.commit(group, rescheduling).await;
         if committed.as_ref().is_err_and(|it| it.reason() == ErrorReason::RecordQuotaExceeded) {
             let end_ms = self.context.now_ms() + FULL_STORE_PAUSE_MS;
             self.pauses.lock().entry(endpoint_id.clone()).or_insert(end_ms);
         }
-        committed.map(drop)
+        committed.map(|_| Next::Written)
     }
 }
 
 /// Deletes the deliveries of a removed webhook in every group. It runs on the control group's leader.
-pub(crate) struct CleanupTimer(pub(crate) ServiceContext);
+pub(crate) struct CleanupJob(pub(crate) ServiceContext);
 
-impl CleanupTimer {
+impl CleanupJob {
     async fn purge(&self, group: u32, endpoint_id: &str) -> Result<(), Refusal> {
         let scan = Scan::prefix(Delivery::KIND, Order::Id, &format!("{endpoint_id}/"));
         loop {
@@ -160,28 +153,29 @@ impl CleanupTimer {
 }
 
 #[async_trait::async_trait]
-impl Timer for CleanupTimer {
-    fn kind(&self) -> &'static str {
-        RemovedEndpoint::KIND
+impl Job for CleanupJob {
+    type Record = RemovedEndpoint;
+
+    const HORIZON_MS: Option<u64> = Some(CLEANUP_RETRY.delay_ms_max);
+
+    fn postpone(failed: &RemovedEndpoint, now_ms: u64) -> Option<RemovedEndpoint> {
+        Some(RemovedEndpoint {
+            id: failed.id.clone(),
+            due_wall_ms: CLEANUP_RETRY.due_ms(1, now_ms),
+        })
     }
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(CLEANUP_RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let removed = Stored::<RemovedEndpoint>::decode(due)?.value;
-        let groups = self.0.store.groups().into_iter();
-        let purged = join_all(groups.map(|group| self.purge(group, &removed.id))).await;
-        let mut writes = Transaction::default();
-        if purged.iter().all(Result::is_ok) {
-            writes.delete::<RemovedEndpoint>(&removed.id);
-        } else {
-            writes.put(&RemovedEndpoint {
-                id: removed.id.clone(),
-                due_wall_ms: CLEANUP_RETRY.due_ms(1, self.0.env.clock.now_ms()),
-            });
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<RemovedEndpoint>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<RemovedEndpoint>, Refusal> {
+        let purges =
+            self.0.store.groups().into_iter().map(|other| self.purge(other, &due.value.id));
+        for purged in join_all(purges).await {
+            purged?;
         }
-        self.0.store.commit(group, writes).await.map(drop)
+        Ok(Next::Done)
     }
 }

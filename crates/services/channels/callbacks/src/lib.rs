@@ -27,7 +27,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     context.index_addresses::<stored::Callback>();
     registry.workers.push(lifecycle.clone());
-    registry.timers.push(lifecycle);
+    registry.jobs.push(lifecycle);
 }
 
 const HANDLERS: &[service_kit::Declare<ServiceContext>] =

@@ -4,13 +4,12 @@
 //! expiry afterward.
 
 use proto_api::v1::Refusal;
-use records::Record;
 use requests::errors::is_conversation_gone;
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, AddressHolder, AddressUse, DAY_MS, DataSubject, Entity as _, FeedEvent, GivenAddress,
-    PersonalData, Redaction, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+    Job, Next, PersonalData, Redaction, ServiceContext, Snapshot, Stored, Transaction, Worker,
     has_ended,
 };
 
@@ -116,32 +115,32 @@ impl Worker for Lifecycle {
 /// Catches an end that the worker did not see, because the conversation ended just before its
 /// callback was stored, or because the feed overran the worker.
 #[async_trait::async_trait]
-impl Timer for Lifecycle {
-    fn kind(&self) -> &'static str {
-        Callback::KIND
-    }
+impl Job for Lifecycle {
+    type Record = Callback;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(DAY_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(DAY_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let read = Stored::<Callback>::decode(due)?;
-        let mut callback = read.value.clone();
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Callback>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Callback>, Refusal> {
+        let mut callback = due.value.clone();
         let is_over = match self.0.api.conversation_as_system(&callback.conversation_id).await {
             Ok(found) => has_ended(found.state()),
             Err(refused) if is_conversation_gone(&refused) => true,
             Err(refused) => return Err(refused),
         };
+
         let now_ms = self.0.env.clock.now_ms();
         if is_over {
             self.end(&mut callback, now_ms);
         } else {
             callback.check_wall_ms = now_ms + DAY_MS;
         }
-        let mut writes = Transaction::default();
-        writes.update(&read, &callback).use_reserve();
-        self.0.store.commit(group, writes).await.map(drop)
+        writes.use_reserve();
+        Ok(Next::Again(callback))
     }
 }
 

@@ -17,7 +17,7 @@ use records::Record;
 use requests::disk_room::headroom_step_bytes;
 use requests::errors::refusal;
 use service_kit::{
-    Address, Entity as _, HOUR_MS, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer,
+    Address, Entity as _, HOUR_MS, Headroom, Job, Next, Order, RetryPolicy, Scan, Snapshot, Stored,
     Transaction, truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -401,24 +401,17 @@ impl Service {
     }
 }
 
-pub(crate) struct HeldTimer(pub(crate) Arc<Service>);
+pub(crate) struct HeldJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for HeldTimer {
-    fn kind(&self) -> &'static str {
-        Held::KIND
-    }
+impl Job for HeldJob {
+    type Record = Held;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(DOWNLOAD_RETRY.delay_ms_max)
-    }
-
+    const HORIZON_MS: Option<u64> = Some(DOWNLOAD_RETRY.delay_ms_max);
     /// A restored cluster cannot download files until it is resumed.
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
 
-    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // An ID starts with the sender, and the first index key is the `waiting_key`.
         let sender = due.key.id().split('/').next().unwrap_or_default();
         // First attempts have slots of their own, so that a backlog does not delay them.
@@ -435,14 +428,19 @@ impl Timer for HeldTimer {
         alike < SENDERS_IN_FLIGHT
     }
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Held>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Held>, Refusal> {
         let service = &self.0;
-        let due = Stored::<Held>::decode(due)?;
         let mut held = due.value.clone();
         let Err(refused) = service.store_through(cell, &mut held).await else {
-            return Ok(());
+            return Ok(Next::Written);
         };
         service.context.log_failure("store a held message or file", &refused);
+
         // A file that waits for its provider has its own schedule, and must not delay the others.
         let mut pause = Duration::ZERO;
         if held.due_wall_ms == due.value.due_wall_ms {
@@ -452,33 +450,34 @@ impl Timer for HeldTimer {
         }
         held.attempts = held.attempts.saturating_add(1);
         held.reason = truncate(&refused.message, 512).to_owned();
-        let mut writes = Transaction::default();
-        writes.update(&due, &held).use_reserve();
-        let committed = service.context.store.commit(cell, writes).await;
+
+        // The commit comes before the pause, so that the reason shows at once.
+        let mut rescheduling = Transaction::default();
+        rescheduling.update(due, &held).use_reserve();
+        let committed = service.context.store.commit(cell, rescheduling).await;
         sleep(pause).await;
-        committed.map(drop)
+        committed.map(|_| Next::Written)
     }
 }
 
 /// Deletes the pieces of a file whose `Held` was never stored, for example after a failover.
-pub(crate) struct ChunkTimer(pub(crate) Arc<Service>);
+pub(crate) struct ChunkJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for ChunkTimer {
-    fn kind(&self) -> &'static str {
-        HeldChunk::KIND
-    }
+impl Job for ChunkJob {
+    type Record = HeldChunk;
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.context.store;
-        let due = Stored::<HeldChunk>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<HeldChunk>,
+        writes: &mut Transaction,
+    ) -> Result<Next<HeldChunk>, Refusal> {
         let (held_id, _) = due.value.id.rsplit_once('/').unwrap_or_default();
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due).use_reserve();
-        match store.get::<Held>(cell, held_id).await? {
-            Some(_) => writes.put(&HeldChunk { check_wall_ms: 0, ..due.value }),
-            None => writes.delete::<HeldChunk>(&due.value.id),
-        };
-        store.commit(cell, writes).await.map(drop)
+        writes.use_reserve();
+        match self.0.context.store.get::<Held>(cell, held_id).await? {
+            Some(_) => Ok(Next::Again(HeldChunk { check_wall_ms: 0, ..due.value.clone() })),
+            None => Ok(Next::Done),
+        }
     }
 }

@@ -166,12 +166,12 @@ pub fn register(
     registry.serve(&v1::SCHEMA, &handlers, service.clone());
     registry.routes.push(webhook::router(service.clone()));
     registry.workers.push(Arc::new(schedule::Observer(service.clone())));
-    registry.timers.push(Arc::new(senders::LinkTimer(service.clone())));
-    registry.timers.push(Arc::new(release::ReleaseTimer(service.clone())));
-    registry.timers.push(Arc::new(outbox::OutboxTimer(service.clone())));
-    registry.timers.push(Arc::new(reports::ReportTimer(service.clone())));
-    registry.timers.push(Arc::new(held::HeldTimer(service.clone())));
-    registry.timers.push(Arc::new(held::ChunkTimer(service.clone())));
+    registry.jobs.push(Arc::new(senders::LinkJob(service.clone())));
+    registry.jobs.push(Arc::new(release::ReleaseJob(service.clone())));
+    registry.jobs.push(Arc::new(outbox::OutboxJob(service.clone())));
+    registry.jobs.push(Arc::new(reports::ReportJob(service.clone())));
+    registry.jobs.push(Arc::new(held::HeldJob(service.clone())));
+    registry.jobs.push(Arc::new(held::ChunkJob(service.clone())));
     context.problems.add_source(&service);
 
     let stop = context.stop.clone();

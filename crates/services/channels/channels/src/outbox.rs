@@ -17,8 +17,8 @@ use records::Record;
 use requests::disk_room::headroom_step_bytes;
 use requests::errors::{internal, not_leader, refusal};
 use service_kit::{
-    Address, Channels as _, DAY_MS, Delivery, Entity, HOUR_MS, Headroom, MINUTE_MS, Order,
-    OutboxMail, OutboxMessage, Scan, Stored, Timer, Transaction, contended, not_allowed, truncate,
+    Address, Channels as _, DAY_MS, Delivery, Entity, HOUR_MS, Headroom, Job, MINUTE_MS, Next,
+    Order, OutboxMail, OutboxMessage, Scan, Stored, Transaction, contended, not_allowed, truncate,
 };
 
 use crate::failover::RouteDecision;
@@ -198,23 +198,16 @@ impl Service {
     }
 }
 
-pub(crate) struct OutboxTimer(pub(crate) Arc<Service>);
+pub(crate) struct OutboxJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for OutboxTimer {
-    fn kind(&self) -> &'static str {
-        OutboxTask::KIND
-    }
+impl Job for OutboxJob {
+    type Record = OutboxTask;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(WAKE_MS_MAX)
-    }
+    const HORIZON_MS: Option<u64> = Some(WAKE_MS_MAX);
+    const IS_OUTBOUND: bool = true;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
-
-    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The first index key names the account.
         let account = due.index_keys.first();
         running.filter(|other| other.index_keys.first() == account).count() < CONCURRENT_MAX
@@ -222,22 +215,35 @@ impl Timer for OutboxTimer {
 
     /// The run has a task of its own, so that it records the answer to a send in flight even if this
     /// node stops leading. With a backlog, the next leader might ask for that answer too late.
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<OutboxTask>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<OutboxTask>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<OutboxTask>, Refusal> {
+        let due = due.clone();
         let service = self.0.clone();
         let running = async move {
             let context = &service.context;
-            let run =
-                context.store.as_leader(OutboxTask::KIND, cell, Self::run(&service, cell, due));
+            let run = context.store.as_leader(
+                OutboxTask::KIND,
+                cell,
+                Self::send_thread(&service, cell, due),
+            );
             context.stop.run_until_cancelled(run).await.unwrap_or_else(|| Err(not_leader(None)))
         };
         let task = self.0.context.env.edge.spawn("outbox", trace::in_span(None, running));
-        task.await.map_err(|error| internal(error.to_string()))?
+        task.await.map_err(|error| internal(error.to_string()))??;
+        Ok(Next::Written)
     }
 }
 
-impl OutboxTimer {
-    async fn run(service: &Service, cell: u32, due: Stored<OutboxTask>) -> Result<(), Refusal> {
+impl OutboxJob {
+    async fn send_thread(
+        service: &Service,
+        cell: u32,
+        due: Stored<OutboxTask>,
+    ) -> Result<(), Refusal> {
         service.check_room_for_progress(cell)?;
         // A node that has just started may not know the accounts yet.
         service.context.routing_config()?;

@@ -13,9 +13,7 @@ use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
 use requests::errors::{internal, refusal};
-use service_kit::{
-    Address, Entity as _, RetryPolicy, Stored, Timer, Transaction, not_allowed, truncate,
-};
+use service_kit::{Address, Job, Next, RetryPolicy, Stored, Transaction, not_allowed, truncate};
 
 use crate::inbound::is_undeliverable;
 use crate::inbound_files::ORIGINAL_NAME;
@@ -123,30 +121,27 @@ impl Service {
     }
 }
 
-pub(crate) struct ReleaseTimer(pub(crate) Arc<Service>);
+pub(crate) struct ReleaseJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for ReleaseTimer {
-    fn kind(&self) -> &'static str {
-        SuspendedBody::KIND
-    }
+impl Job for ReleaseJob {
+    type Record = SuspendedBody;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RELEASE_RETRY.delay_ms_max)
-    }
-
+    const HORIZON_MS: Option<u64> = Some(RELEASE_RETRY.delay_ms_max);
     /// A restored cluster cannot download mail until it is resumed.
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
 
-    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(_due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.count() < RELEASES_IN_FLIGHT
     }
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<SuspendedBody>,
+        writes: &mut Transaction,
+    ) -> Result<Next<SuspendedBody>, Refusal> {
         let service = &*self.0;
-        let due = Stored::<SuspendedBody>::decode(due)?;
         let mut body = due.value.clone();
         let delivered = match body.message.clone() {
             Some(incoming) => {
@@ -156,30 +151,26 @@ impl Timer for ReleaseTimer {
         };
         let entry = body.entry();
         InboundLine::resuming(&entry.account, &entry.id, body.message.as_ref()).log(&delivered);
-        body.attempts += 1;
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due).use_reserve();
-        match delivered {
-            Ok(_) => writes.delete::<SuspendedBody>(&body.id()),
-            Err(refused)
-                if is_undeliverable(&refused) || RELEASE_RETRY.is_exhausted(body.attempts) =>
-            {
-                let reason = format!("it could not be released: {}", refused.message);
-                let reason = truncate(&reason, REASON_BYTES_MAX).to_owned();
-                let mut entry = SuspendedMessage { reason, ..entry };
-                if entry.cause() == SuspensionCause::Automatic {
-                    // A person has decided that it is a request, so it must not expire.
-                    entry.set_cause(SuspensionCause::Refused);
-                }
-                writes.put(&entry);
-                writes.put(&SuspendedBody { entry: Some(entry), release_wall_ms: 0, ..body })
-            }
-            Err(_) => {
-                body.release_wall_ms =
-                    RELEASE_RETRY.due_ms(body.attempts, service.context.now_ms());
-                writes.put(&body)
-            }
+
+        writes.use_reserve();
+        let Err(refused) = delivered else {
+            return Ok(Next::Done);
         };
-        service.context.store.commit(cell, writes).await.map(drop)
+        body.attempts += 1;
+        if !is_undeliverable(&refused) && !RELEASE_RETRY.is_exhausted(body.attempts) {
+            body.release_wall_ms = RELEASE_RETRY.due_ms(body.attempts, service.context.now_ms());
+            return Ok(Next::Again(body));
+        }
+
+        // The message is suspended again.
+        let reason = format!("it could not be released: {}", refused.message);
+        let reason = truncate(&reason, REASON_BYTES_MAX).to_owned();
+        let mut entry = SuspendedMessage { reason, ..entry };
+        if entry.cause() == SuspensionCause::Automatic {
+            // A person has decided that it is a request, so it must not expire.
+            entry.set_cause(SuspensionCause::Refused);
+        }
+        writes.put(&entry);
+        Ok(Next::Again(SuspendedBody { entry: Some(entry), release_wall_ms: 0, ..body }))
     }
 }

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::refusal;
 use service_kit::{
-    Delivery, Entity, Event, HOUR_MS, MINUTE_MS, RetryPolicy, Stored, Timer, Transaction,
+    Delivery, Entity, Event, HOUR_MS, Job, MINUTE_MS, Next, RetryPolicy, Stored, Transaction,
     contended, truncate,
 };
 
@@ -268,53 +268,49 @@ impl Service {
     }
 }
 
-pub(crate) struct ReportTimer(pub(crate) Arc<Service>);
+pub(crate) struct ReportJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for ReportTimer {
-    fn kind(&self) -> &'static str {
-        Report::KIND
-    }
+impl Job for ReportJob {
+    type Record = Report;
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
+    const READS_AS_LEADER: bool = true;
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Report>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Report>, Refusal> {
         let service = &self.0;
-        let due = Stored::<Report>::decode(due)?;
         let mut report = due.value.clone();
-        let mut finished = Transaction::default();
-        finished.require_unchanged(&due).delete::<Report>(&report.id());
         let results = if report.sent_id.is_empty() {
+            // A ticket in this cell changes in the commit that deletes the report.
+            let mut deletion = Transaction::default();
+            deletion.require_unchanged(due).delete::<Report>(&report.id());
             let tickets = service.context.links.tickets.get()?;
             let (id, delivery) = (&report.ticket_id, report.delivery());
-            let along = Some((cell, &finished));
+            let along = Some((cell, &deletion));
             match tickets.report_delivery(id, report.sequence, &delivery, along).await {
-                Ok(true) => return Ok(()),
+                Ok(true) => return Ok(Next::Written),
                 result => vec![result.map(|_| true)],
             }
         } else {
             service.search_cells(cell, &report).await
         };
-        let retry =
-            if results.iter().any(Result::is_err) { UNREACHABLE_RETRY } else { UNKNOWN_RETRY };
         for refused in results.iter().filter_map(|result| result.as_ref().err()) {
             service.context.log_failure("report a delivery", refused);
         }
-        report.attempts += 1;
-        report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
-        let mut writes = Transaction::default();
-        if results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
-            writes.append(finished);
-        } else {
-            writes.update(&due, &report);
-        }
+
         writes.use_reserve().may_wait();
-        service.context.store.commit(cell, writes).await.map(drop)
+        let retry =
+            if results.iter().any(Result::is_err) { UNREACHABLE_RETRY } else { UNKNOWN_RETRY };
+        report.attempts += 1;
+        if results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
+            return Ok(Next::Done);
+        }
+        report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
+        Ok(Next::Again(report))
     }
 }

@@ -14,7 +14,7 @@ use proto_api::v1::Refusal;
 use requests::errors::is_transient;
 use requests::validate;
 use service_kit::endings::Ending;
-use service_kit::{Address, Entity as _, Stored, Thread, Timer, Transaction};
+use service_kit::{Address, Job, Next, Stored, Thread, Transaction};
 use tokio::time::timeout;
 
 use crate::failover::SKEW_MS;
@@ -289,28 +289,27 @@ impl Service {
 }
 
 /// Links a mail's sender after the mail is stored, so that a burst of mail does not wait for that.
-pub(crate) struct LinkTimer(pub(crate) Arc<Service>);
+pub(crate) struct LinkJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for LinkTimer {
-    fn kind(&self) -> &'static str {
-        Contact::KIND
-    }
+impl Job for LinkJob {
+    type Record = Contact;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
+    const HORIZON_MS: Option<u64> = Some(0);
 
-    async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
-        let due = Stored::<Contact>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Contact>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Contact>, Refusal> {
         // Any other refusal means that staff have put the identities in different profiles.
         if let Err(refused) = self.0.link_mailboxes(&due.value).await
             && is_transient(&refused)
         {
             return Err(refused);
         }
-        let mut writes = Transaction::default();
-        writes.update(&due, &Contact { link_wall_ms: 0, ..due.value.clone() }).use_reserve();
-        self.0.context.store.commit(cell, writes).await.map(drop)
+        writes.use_reserve();
+        Ok(Next::Again(Contact { link_wall_ms: 0, ..due.value.clone() }))
     }
 }

@@ -1,25 +1,19 @@
-//! Stores the audio of prompts, serves it to Asterisk, and deletes it when no line uses it.
-//!
-//! Invariant: saving a line rewrites the record of each of its sounds, and a deletion starts by
-//! marking that record. A sound is therefore never deleted while a line uses it.
+//! Stores the audio of prompts, and serves it to Asterisk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use attachments::assets::{self, AssetRecord, Sweeper};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use futures::future::try_join_all;
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
-use records::Record;
 use requests::errors::{field_invalid, message_too_large, not_found, refusal};
-use ring::digest;
 use service_kit::{
-    AssetKind, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Registry, ServiceContext, Stored,
-    Timer, Transaction, contended, hex,
+    AssetKind, DAY_MS, Entity as _, MINUTE_MS, Registry, ServiceContext, Transaction,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -33,8 +27,6 @@ use crate::{Service, lines, v1};
 pub const UPLOAD_BYTES_MAX: usize = 1_000_000;
 const _: () = assert!(UPLOAD_BYTES_MAX < requests::limits::RECEIVE_BYTES_MAX);
 const PATH: &str = "/voice/prompts";
-const SOUNDS_MAX: u64 = 2_000;
-const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;
 /// How long an admin waits for the speech endpoint.
 const SPEECH_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long the speech endpoint may take for an incident's notice, for which no caller waits.
@@ -48,6 +40,27 @@ service_kit::entity!(|audio| PromptAudio {
     id: audio.id.clone(),
     due_at_ms: audio.check_wall_ms,
 });
+
+#[async_trait::async_trait]
+impl AssetRecord for PromptAudio {
+    const ASSET_KIND: AssetKind = AssetKind::Sound;
+    const COUNT_MAX: u64 = 2_000;
+    const PLURAL: &'static str = "prompts";
+
+    fn new(id: String, check_wall_ms: u64, is_deleting: bool) -> Self {
+        Self { id, check_wall_ms, is_deleting }
+    }
+
+    fn is_deleting(&self) -> bool {
+        self.is_deleting
+    }
+
+    async fn is_used(context: &ServiceContext, id: &str) -> Result<bool, Refusal> {
+        let stored = lines::read_all(context).await?;
+        let mut lines = stored.iter().filter_map(|stored| stored.value.line.as_ref());
+        Ok(lines.any(|line| line_rules::audio_ids(line).contains(&id)))
+    }
+}
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::UploadPromptRequest => upload(&service.context, &request.wav).await,
@@ -75,11 +88,11 @@ struct SpokenNotice {
     due_wall_ms: u64,
 }
 
-/// Adds the route of the audio, and the timer that deletes unused audio.
+/// Adds the route of the audio, and the job that deletes unused audio.
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
     let router = axum::Router::new().route(&format!("{PATH}/{{file}}"), axum::routing::get(serve));
     registry.routes.push(router.with_state(service.clone()));
-    registry.timers.push(Arc::new(Sweeper(service.context.clone())));
+    registry.jobs.push(Arc::new(Sweeper::<PromptAudio>::new(&service.context)));
 }
 
 /// Returns the ARI media URI with which a site's Asterisk fetches stored audio from a node nearby.
@@ -150,55 +163,21 @@ async fn read_out_notice(service: Arc<Service>, account: String, text: String) {
     }
 }
 
-/// Returns the record of audio that is kept for another interval.
-fn renewed(context: &ServiceContext, id: &str) -> PromptAudio {
-    let check_wall_ms = context.now_ms() + CHECK_INTERVAL_MS;
-    PromptAudio { id: id.to_owned(), check_wall_ms, is_deleting: false }
-}
-
 /// Makes `writes` keep the audio that a line uses.
 pub(crate) async fn claim(
     context: &ServiceContext,
     audio: &UsedAudio,
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
-    let mut reads = Vec::new();
-    for id in audio.keys() {
-        reads.push(context.store.get::<PromptAudio>(CONTROL_GROUP, id));
-    }
-    let records = try_join_all(reads).await?;
-    for ((id, field), found) in audio.iter().zip(records) {
-        let missing = || field_invalid(field, "names audio that does not exist; upload it again");
-        let found = found.filter(|found| !found.value.is_deleting).ok_or_else(missing)?;
-        writes.update(&found, &renewed(context, id));
-    }
-    Ok(())
+    let ids = Vec::from_iter(audio.keys().cloned());
+    let missing =
+        |id: &str| field_invalid(&audio[id], "names audio that does not exist; upload it again");
+    assets::claim::<PromptAudio>(context, &ids, writes, missing).await
 }
 
 async fn convert(context: &ServiceContext, wav: &[u8]) -> Result<PromptWav, String> {
     let wav = wav.to_vec();
     context.env.compute.run(move || to_prompt_wav(wav)).await
-}
-
-/// Stores a converted file, and returns its ID.
-async fn keep(context: &ServiceContext, wav: Vec<u8>) -> Result<String, Refusal> {
-    let store = &context.store;
-    let id = hex(digest::digest(&digest::SHA256, &wav).as_ref());
-    let found = store.get::<PromptAudio>(CONTROL_GROUP, &id).await?;
-    if found.is_none() && store.local_control().0.usage_of(PromptAudio::KIND).records >= SOUNDS_MAX
-    {
-        let message = format!("there are {SOUNDS_MAX} prompts; unused ones expire after a week");
-        return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
-    }
-    // The record comes first, so that no file is left without the timer that deletes it.
-    let mut writes = Transaction::default();
-    writes.create_or_update(found.as_ref(), &renewed(context, &id));
-    let is_deleting = found.is_some_and(|found| found.value.is_deleting);
-    if is_deleting || store.commit(CONTROL_GROUP, writes).await?.is_none() {
-        return Err(contended());
-    }
-    context.links.kept_files.get()?.put_asset(AssetKind::Sound, wav.into()).await?;
-    Ok(id)
 }
 
 pub(crate) async fn upload(
@@ -209,7 +188,7 @@ pub(crate) async fn upload(
         return Err(message_too_large(wav.len(), UPLOAD_BYTES_MAX));
     }
     let converted = convert(context, wav).await.map_err(|problem| field_invalid("wav", problem))?;
-    let audio_id = keep(context, converted.bytes).await?;
+    let audio_id = assets::put::<PromptAudio>(context, converted.bytes.into()).await?;
     Ok(v1::UploadPromptResponse { audio_id, duration_ms: converted.duration_ms })
 }
 
@@ -222,7 +201,7 @@ async fn synthesize(
     let converted = convert(context, &wav).await.map_err(|problem| {
         refusal(ErrorReason::NodeUnreachable, format!("the speech model's audio {problem}"))
     })?;
-    let audio_id = keep(context, converted.bytes).await?;
+    let audio_id = assets::put::<PromptAudio>(context, converted.bytes.into()).await?;
     Ok(v1::SynthesizePromptResponse { audio_id, duration_ms: converted.duration_ms })
 }
 
@@ -251,45 +230,5 @@ async fn serve(State(service): State<Arc<Service>>, Path(file): Path<String>) ->
             StatusCode::NOT_FOUND.into_response()
         }
         _ => StatusCode::SERVICE_UNAVAILABLE.into_response(),
-    }
-}
-
-/// Deletes the audio that no line uses.
-pub(crate) struct Sweeper(pub(crate) ServiceContext);
-
-impl Sweeper {
-    async fn is_used(&self, id: &str) -> Result<bool, Refusal> {
-        let stored = lines::read_all(&self.0).await?;
-        let mut lines = stored.iter().filter_map(|stored| stored.value.line.as_ref());
-        Ok(lines.any(|line| line_rules::audio_ids(line).contains(&id)))
-    }
-}
-
-#[async_trait::async_trait]
-impl Timer for Sweeper {
-    fn kind(&self) -> &'static str {
-        PromptAudio::KIND
-    }
-
-    fn deletes(&self, _due: &Record) -> bool {
-        true
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let context = &self.0;
-        let due = Stored::<PromptAudio>::decode(due)?;
-        let id = &due.value.id;
-        let mut writes = Transaction::default();
-        if due.value.is_deleting {
-            context.links.kept_files.get()?.delete_asset(AssetKind::Sound, id).await?;
-            writes.require_unchanged(&due).delete::<PromptAudio>(id);
-        } else if self.is_used(id).await? {
-            writes.update(&due, &renewed(context, id));
-        } else {
-            // The record stays due, so the timer fires again.
-            writes.update(&due, &PromptAudio { is_deleting: true, ..due.value.clone() });
-        }
-        writes.use_reserve();
-        context.store.commit(group, writes).await.map(drop)
     }
 }

@@ -13,8 +13,9 @@ use proto_api::v1::{Attachment, OpenRequest, Refusal};
 use records::Record;
 use requests::errors::{internal, is_transient};
 use service_kit::{
-    Calls, DAY_MS, Entity as _, Envelope, MINUTE_MS, MessageFile, PersonalData, Registry,
-    RetryPolicy, ServiceContext, Stored, Timer, Transaction, caller_label, contended, short_hash,
+    Calls, DAY_MS, Entity as _, Envelope, Job, MINUTE_MS, MessageFile, Next, PersonalData,
+    Registry, RetryPolicy, ServiceContext, Stored, Transaction, caller_label, contended,
+    short_hash,
 };
 
 use crate::ari::{Ari, RecordingState};
@@ -113,10 +114,10 @@ impl RecordingSource for Service {
 
 /// Adds the timer, and gives the other services access to calls.
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
-    registry.timers.push(Arc::new(Recorder::new(&service.context, service.clone())));
+    registry.jobs.push(Arc::new(Recorder::new(&service.context, service.clone())));
 }
 
-/// The timer of [`Recording`].
+/// The job of [`Recording`].
 pub(crate) struct Recorder {
     context: ServiceContext,
     source: Arc<dyn RecordingSource>,
@@ -125,20 +126,13 @@ pub(crate) struct Recorder {
 }
 
 #[async_trait::async_trait]
-impl Timer for Recorder {
-    fn kind(&self) -> &'static str {
-        Recording::KIND
-    }
+impl Job for Recorder {
+    type Record = Recording;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         let lane = |record: &Record| {
             let found = Stored::<Recording>::decode(record).ok();
             found.filter(|_| record.key.kind() == Recording::KIND).map(|found| found.value.lane())
@@ -147,33 +141,37 @@ impl Timer for Recorder {
         running.filter(|record| lane(record) == own).count() < CONCURRENT_MAX
     }
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Recording>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Recording>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Recording>, Refusal> {
         let mut recording = due.value.clone();
         let result = Box::pin(self.advance(cell, &mut recording)).await;
+
         let now_ms = self.context.now_ms();
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due).use_reserve();
+        writes.use_reserve();
         match result {
-            Ok(None) => writes.delete::<Recording>(&recording.id),
+            Ok(None) => Ok(Next::Done),
             Ok(Some(step)) => {
                 recording.set_step(step);
-                writes.put(&Recording { failures: 0, due_wall_ms: now_ms, ..recording })
+                Ok(Next::Again(Recording { failures: 0, due_wall_ms: now_ms, ..recording }))
             }
             Err(refused) if RETRY.has_expired(recording.started_wall_ms, now_ms) => {
                 let step = recording.step().as_str_name();
                 let reason = refused.reason().as_str_name();
                 tracing::warn!(id = %recording.id, step, reason, "gave up on a call's recording");
-                writes.delete::<Recording>(&recording.id)
+                Ok(Next::Done)
             }
+            // A failed step can have opened the voicemail's request, which the record must remember.
             Err(refused) => {
                 self.context.log_failure("process a call's recording", &refused);
                 recording.failures += 1;
                 recording.due_wall_ms = RETRY.due_ms(recording.failures, now_ms);
-                writes.put(&recording)
+                Ok(Next::Again(recording))
             }
-        };
-        self.context.store.commit(cell, writes).await.map(drop)
+        }
     }
 }
 

@@ -11,8 +11,8 @@ use requests::errors::{not_found, quorum_lost};
 use requests::methods::Handlers;
 use service_kit::testing::MemoryTickets;
 use service_kit::{
-    Address, ChatReply, ChatRequest, DataSubject, Embeddings, Entity as _, Files, Models,
-    PersonalData as _, SpokenSegment, TicketSummary, Timer as _, Transaction, Transcription,
+    Address, AnyJob as _, ChatReply, ChatRequest, DataSubject, Embeddings, Entity as _, Files,
+    Models, PersonalData as _, SpokenSegment, TicketSummary, Transaction, Transcription,
 };
 use service_testkit::{TestNode, deref_to_node, provide};
 
@@ -180,7 +180,7 @@ impl Fixture {
             let Some(due) = found.records.first() else {
                 return true;
             };
-            self.recorder.fire(1, due).await.unwrap();
+            self.recorder.fire(&self.context.store, 1, due).await.unwrap();
         }
         false
     }

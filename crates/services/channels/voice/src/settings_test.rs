@@ -7,7 +7,7 @@ use proto_api::v1::{ErrorReason, Principal, Refusal};
 use records::{Key, Record, Txn};
 use service_kit::block_list::{BLOCK_KIND, Blocked};
 use service_kit::testing::admin_call;
-use service_kit::{CONTROL_GROUP, Entity as _, Timer as _};
+use service_kit::{AnyJob as _, CONTROL_GROUP, Entity as _};
 use service_testkit::{MemoryAssets, SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::health::Health;
@@ -289,11 +289,11 @@ async fn only_unused_audio_is_deleted() {
     let used = line_rules::audio_ids(&line)[0].to_owned();
     fixture.set_line(US, line).await.unwrap();
     let unused = fixture.prompt(880.0).await.unwrap().audio_id;
-    let sweeper = prompts::Sweeper(fixture.context.clone());
+    let sweeper = attachments::assets::Sweeper::<PromptAudio>::new(&fixture.context);
     for id in [&used, &unused, &used, &unused] {
         let key = Key::new(PromptAudio::KIND, id.as_str());
         let record = fixture.context.store.local_control().0.get(&key).unwrap();
-        sweeper.fire(CONTROL_GROUP, &record).await.unwrap();
+        sweeper.fire(&fixture.context.store, CONTROL_GROUP, &record).await.unwrap();
     }
     assert_eq!(Vec::from_iter(fixture.sounds.stored.lock().keys().cloned()), [used.as_str()]);
     let uri = prompts::media_uri(&fixture.context, "iad", &used).unwrap();

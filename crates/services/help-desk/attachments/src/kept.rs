@@ -252,21 +252,26 @@ impl KeptFiles for Attachments {
         Ok(self.sign(&Grant { attachment_id: id.to_owned(), ..self.asset_grant(kind)? }))
     }
 
-    async fn keep_asset(
+    async fn check_upload(
         &self,
         kind: AssetKind,
         id: &str,
-        uploader: Option<&Principal>,
+        uploader: &Principal,
     ) -> Result<(), Refusal> {
-        let cell = self.assets_cell()?;
         let key = model::file_id(owner_of(kind), id);
-        if let Some(uploader) = uploader {
-            let file = self.context.store.get::<File>(cell, &key).await?;
-            if !file.is_some_and(|file| file.value.uploaders.contains(&uploader.label())) {
-                return Err(not_found(File::KIND, id));
+        match self.context.store.get::<File>(self.assets_cell()?, &key).await? {
+            Some(file)
+                if file.value.is_complete && file.value.uploaders.contains(&uploader.label()) =>
+            {
+                Ok(())
             }
+            _ => Err(not_found(File::KIND, id)),
         }
-        let kept = self.keep_in(cell, &key, "").await?;
+    }
+
+    async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
+        let key = model::file_id(owner_of(kind), id);
+        let kept = self.keep_in(self.assets_cell()?, &key, "").await?;
         kept.map(drop).ok_or_else(|| not_found(File::KIND, id))
     }
 

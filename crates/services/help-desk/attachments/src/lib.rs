@@ -9,6 +9,7 @@
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
 //! | `sent` | What a message may say about its files. |
 //! | `kept` | The files of tickets and canned replies, the images of articles and the sounds of phone menus. |
+//! | `assets` | Which of those images, sounds and files are in use, and the deletion of the others. |
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
 //! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
@@ -19,6 +20,7 @@
 //! is never reused. Bytes are deleted when a `Removal` names them. If their record is merely missing,
 //! as after a recovery, only a purge deletes them.
 
+pub mod assets;
 mod backup;
 mod bucket;
 #[cfg(test)]

@@ -180,7 +180,7 @@ impl Cluster {
             let mut registry = Registry::default();
             let service = crate::start(&context, &mut registry);
             if site == SITES[0] {
-                Runner::start(&context, registry.workers, registry.timers);
+                Runner::start(&context, registry.workers, registry.jobs);
             }
             (world.running.lock()).insert(site.to_owned(), service.clone());
             service
@@ -681,8 +681,9 @@ async fn uploaded_asset_expires_unless_it_is_kept() {
         let stored: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
         ids.push(stored["id"].as_str().unwrap().to_owned());
     }
-    last.keep_asset(AssetKind::ReplyFile, &ids[0], Some(&user("mia"))).await.unwrap();
-    let refused = last.keep_asset(AssetKind::ReplyFile, &ids[1], Some(&user("eve"))).await;
+    last.check_upload(AssetKind::ReplyFile, &ids[0], &user("mia")).await.unwrap();
+    last.keep_asset(AssetKind::ReplyFile, &ids[0]).await.unwrap();
+    let refused = last.check_upload(AssetKind::ReplyFile, &ids[1], &user("eve")).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotFound);
     cluster.retain(365, 0).await;
     cluster.clock.advance_ms(5_000 * DAY_MS);

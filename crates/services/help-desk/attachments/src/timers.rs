@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use proto_api::v1::{ListConversationsRequest, Refusal};
-use records::Record;
 use requests::errors::is_permanent;
 use service_kit::{
-    Address, DAY_MS, DataClass, Entity, FeedEvent, Registry, Retention, Snapshot, Stored, Timer,
-    Transaction, Worker, WorkerBacklog,
+    Address, DAY_MS, DataClass, Entity, FeedEvent, Job, Next, Registry, Retention, Snapshot,
+    Stored, Transaction, Worker, WorkerBacklog,
 };
 
 use crate::Attachments;
@@ -31,9 +30,9 @@ const CLAIMING_EVENTS: [&str; 6] = [
 
 pub(crate) fn register(service: &Arc<Attachments>, registry: &mut Registry) {
     registry.workers.push(Arc::new(ClaimScheduler));
-    registry.timers.push(Arc::new(Claims(service.clone())));
-    registry.timers.push(Arc::new(Expiry(service.clone())));
-    registry.timers.push(Arc::new(Removals(service.clone())));
+    registry.jobs.push(Arc::new(Claims(service.clone())));
+    registry.jobs.push(Arc::new(Expiry(service.clone())));
+    registry.jobs.push(Arc::new(Removals(service.clone())));
 }
 
 /// Schedules a claim for each conversation on an account that has unclaimed files. Events do not
@@ -69,31 +68,27 @@ impl Worker for ClaimScheduler {
 struct Claims(Arc<Attachments>);
 
 #[async_trait::async_trait]
-impl Timer for Claims {
-    fn kind(&self) -> &'static str {
-        Claim::KIND
-    }
+impl Job for Claims {
+    type Record = Claim;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
+    const HORIZON_MS: Option<u64> = Some(0);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Claim>::decode(due)?;
-        let context = &self.0.context;
-        let found = match context.api.conversation_as_system(&due.value.id()).await {
-            Ok(found) => Some(found),
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Claim>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Claim>, Refusal> {
+        let id = &due.value.conversation_id;
+        match self.0.context.api.conversation_as_system(id).await {
+            Ok(conversation) => {
+                let owner = model::owner_hash(&Address::of(&conversation));
+                self.0.claim(group, &owner, id).await?;
+            }
             Err(refused) if !is_permanent(&refused) => return Err(refused),
-            Err(_) => None,
-        };
-        if let Some(conversation) = found {
-            let owner = model::owner_hash(&Address::of(&conversation));
-            self.0.claim(group, &owner, &due.value.conversation_id).await?;
+            Err(_) => {}
         }
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due);
-        writes.delete::<Claim>(&due.value.id());
-        context.store.commit(group, writes).await.map(drop)
+        Ok(Next::Done)
     }
 }
 
@@ -169,88 +164,82 @@ impl Expiry {
 }
 
 #[async_trait::async_trait]
-impl Timer for Expiry {
-    fn kind(&self) -> &'static str {
-        File::KIND
-    }
+impl Job for Expiry {
+    type Record = File;
 
     /// A restored cluster deletes no expired file until it is resumed.
-    fn is_outbound(&self) -> bool {
+    const IS_OUTBOUND: bool = true;
+    const CASCADES: bool = true;
+
+    fn deletes(_due: &File) -> bool {
         true
     }
 
-    fn deletes(&self, _due: &Record) -> bool {
-        true
-    }
-
-    fn cascades(&self) -> bool {
-        true
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<File>::decode(due)?;
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<File>,
+        writes: &mut Transaction,
+    ) -> Result<Next<File>, Refusal> {
         let file = &due.value;
         if file.is_unclaimed && self.is_claim_pending(group, file.expires_wall_ms).await? {
-            return Ok(());
+            return Ok(Next::Wait);
         }
-        let mut writes = Transaction::default();
+
         if file.is_complete && !file.conversation_id.is_empty() && self.is_sent(file).await? {
             let mut sent = file.clone();
             sent.claim();
             sent.expires_wall_ms = DataClass::Files.expiry(file.created_wall_ms);
-            writes.update(&due, &sent).use_reserve();
-            return self.0.context.store.commit(group, writes).await.map(drop);
+            writes.use_reserve();
+            return Ok(Next::Again(sent));
         }
         if let Some(expires_wall_ms) = self.later_expiry(file).await? {
-            writes.update(&due, &File { expires_wall_ms, ..file.clone() }).use_reserve();
-            return self.0.context.store.commit(group, writes).await.map(drop);
+            writes.use_reserve();
+            return Ok(Next::Again(File { expires_wall_ms, ..file.clone() }));
         }
-        model::delete(&mut writes, &due, self.0.context.now_ms());
-        let committed = self.0.context.store.commit(group, writes).await?;
-        if committed.is_some() && due.value.is_complete && !due.value.is_inline {
-            let blob = due.value.blob;
+
+        let mut deletion = Transaction::default();
+        model::delete(&mut deletion, due, self.0.context.now_ms());
+        let committed = self.0.context.store.commit(group, deletion).await?;
+        if committed.is_some() && file.is_complete && !file.is_inline {
+            let blob = file.blob.as_str();
             tracing::info!(group, blob, "retention deleted a file");
         }
-        Ok(())
+        Ok(Next::Written)
     }
 }
 
 struct Removals(Arc<Attachments>);
 
 #[async_trait::async_trait]
-impl Timer for Removals {
-    fn kind(&self) -> &'static str {
-        Removal::KIND
+impl Job for Removals {
+    type Record = Removal;
+
+    const HORIZON_MS: Option<u64> = Some(REMOVAL_RETRY.delay_ms_max);
+    const IS_OUTBOUND: bool = true;
+
+    fn postpone(failed: &Removal, now_ms: u64) -> Option<Removal> {
+        Some(Removal { due_wall_ms: REMOVAL_RETRY.due_ms(1, now_ms), ..failed.clone() })
     }
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(REMOVAL_RETRY.delay_ms_max)
-    }
-
-    fn is_outbound(&self) -> bool {
-        true
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Removal>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Removal>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Removal>, Refusal> {
         let service = &self.0;
-        let mut removal = due.value.clone();
+        let removal = &due.value;
         // A failed upload or a restore can leave a copy on a node that is not a holder.
         let is_gone_from_disks = service.call_all(Operation::Remove(removal.blob.clone())).await;
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due);
-        if removal.in_bucket
-            && let Err(refused) = service.bucket.remove(&removal.blob).await
-        {
-            service.context.log_failure("remove a file from the bucket", &refused);
-            removal.due_wall_ms = REMOVAL_RETRY.due_ms(1, service.context.now_ms());
-            writes.put(&removal);
-        } else if is_gone_from_disks {
-            writes.delete::<Removal>(&removal.blob);
-        } else {
-            // The record tells the next sweep of the other nodes to delete their copies.
-            writes.put(&Removal { in_bucket: false, due_wall_ms: 0, ..removal });
+        if removal.in_bucket {
+            service.bucket.remove(&removal.blob).await?;
         }
-        service.context.store.commit(group, writes).await.map(drop)
+
+        if is_gone_from_disks {
+            return Ok(Next::Done);
+        }
+        // The record tells the next sweep of the other nodes to delete their copies.
+        Ok(Next::Again(Removal { in_bucket: false, due_wall_ms: 0, ..removal.clone() }))
     }
 }

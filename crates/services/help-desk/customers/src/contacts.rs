@@ -6,10 +6,9 @@
 use std::sync::Arc;
 
 use proto_api::v1::{ConversationSummary, Refusal};
-use records::Record;
 use requests::errors::is_transient;
 use service_kit::{
-    Address, DAY_MS, DataClass, Entity as _, FeedEvent, RESTORED_EVENT, Snapshot, Stored, Timer,
+    Address, DAY_MS, DataClass, FeedEvent, Job, Next, RESTORED_EVENT, Snapshot, Stored,
     Transaction, Worker, event_fact, retry_on_conflict,
 };
 
@@ -168,33 +167,29 @@ impl Service {
 pub(crate) struct ProfileExpiry(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for ProfileExpiry {
-    fn kind(&self) -> &'static str {
-        Profile::KIND
-    }
+impl Job for ProfileExpiry {
+    type Record = Profile;
 
-    fn cascades(&self) -> bool {
-        true
-    }
+    const CASCADES: bool = true;
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Profile>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Profile>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Profile>, Refusal> {
         let profile = &due.value;
         let target = self.0.resolve(&profile.id).await?.map(|found| found.value);
-        let mut writes = Transaction::default();
-        match target.filter(|target| target.id != profile.id) {
-            // A merged profile goes right after the one that it is merged into.
-            Some(target) => {
-                let contact_wall_ms = target.active_wall_ms().max(profile.active_wall_ms()) + 1;
-                // In a full store, these would otherwise hold up the deletion of all later profiles.
-                writes.update(&due, &Profile { contact_wall_ms, ..profile.clone() }).use_reserve();
-            }
-            None => {
-                writes.require_unchanged(&due).delete::<Profile>(&profile.id);
-                writes.put(&self.0.pointer_update(&profile.id, profile.members.clone()));
-            }
-        }
-        self.0.context.store.commit(cell, writes).await.map(drop)
+        let Some(target) = target.filter(|target| target.id != profile.id) else {
+            writes.put(&self.0.pointer_update(&profile.id, profile.members.clone()));
+            return Ok(Next::Done);
+        };
+
+        // A merged profile goes right after the one that it is merged into. In a full store, it would
+        // hold up the deletion of all later profiles.
+        let contact_wall_ms = target.active_wall_ms().max(profile.active_wall_ms()) + 1;
+        writes.use_reserve();
+        Ok(Next::Again(Profile { contact_wall_ms, ..profile.clone() }))
     }
 }
 
@@ -234,29 +229,27 @@ impl Worker for ContactWorker {
 }
 
 /// Creates the profile for a [`Contact`].
-pub(crate) struct ContactTimer(pub(crate) Arc<Service>);
+pub(crate) struct ContactJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for ContactTimer {
-    fn kind(&self) -> &'static str {
-        Contact::KIND
-    }
+impl Job for ContactJob {
+    type Record = Contact;
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
+    const READS_AS_LEADER: bool = true;
+    const HORIZON_MS: Option<u64> = Some(0);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let conversation_id = Stored::<Contact>::decode(due)?.value.conversation_id;
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Contact>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Contact>, Refusal> {
+        let conversation_id = &due.value.conversation_id;
         let mut deletion = Transaction::default();
-        deletion.delete::<Contact>(&conversation_id).may_wait();
+        deletion.delete::<Contact>(conversation_id).may_wait();
         let mut job = Some(FinishedJob { cell: group, deletion });
         let create = async {
-            let conversation = self.0.context.api.conversation_as_system(&conversation_id).await?;
+            let conversation = self.0.context.api.conversation_as_system(conversation_id).await?;
             self.0.find_or_create(&conversation, &mut job).await
         };
         // After a lasting failure, such as a full store, `GetCustomer` creates the profile.
@@ -265,9 +258,8 @@ impl Timer for ContactTimer {
         {
             return Err(refused);
         }
-        match job {
-            Some(job) => self.0.commit(group, job.deletion).await,
-            None => Ok(()),
-        }
+
+        writes.may_wait();
+        Ok(if job.is_some() { Next::Done } else { Next::Written })
     }
 }

@@ -11,10 +11,9 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use records::Record;
 use requests::errors::{RefusalExt as _, already_exists, is_transient, outcome_unknown, refusal};
 use requests::{customer_records, limits};
-use service_kit::{Address, DAY_MS, Entity as _, Stored, Timer, Transaction};
+use service_kit::{Address, DAY_MS, Entity as _, Job, Next, Stored, Transaction};
 use tokio::time::timeout;
 
 use crate::Service;
@@ -241,20 +240,20 @@ impl Service {
         let scan = service_kit::Scan::prefix(PointerUpdate::KIND, service_kit::Order::Id, id);
         let pending = self.context.store.scan::<PointerUpdate>(cell, scan).await?;
         for update in pending.items {
-            self.apply(cell, &update.value).await?;
+            self.apply(&update.value).await?;
+            let mut writes = Transaction::default();
+            writes.delete::<PointerUpdate>(&update.value.id);
+            self.commit(cell, writes).await?;
         }
         Ok(())
     }
 
-    async fn apply(&self, cell: u32, update: &PointerUpdate) -> Result<(), Refusal> {
+    async fn apply(&self, update: &PointerUpdate) -> Result<(), Refusal> {
         let mut updates = Vec::new();
         for member in &update.members {
             updates.push(self.update_pointer(member.identity(), &update.profile_id));
         }
-        try_join_all(updates).await?;
-        let mut writes = Transaction::default();
-        writes.delete::<PointerUpdate>(&update.id);
-        self.commit(cell, writes).await
+        try_join_all(updates).await.map(drop)
     }
 
     /// Makes an identity's pointer agree with its profile, and moves it to the identity's current
@@ -316,20 +315,21 @@ pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointe
 }
 
 /// Applies the pointer updates that their handlers left behind.
-pub(crate) struct PointerTimer(pub(crate) Arc<Service>);
+pub(crate) struct PointerJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for PointerTimer {
-    fn kind(&self) -> &'static str {
-        PointerUpdate::KIND
-    }
+impl Job for PointerJob {
+    type Record = PointerUpdate;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(UPDATE_DELAY_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(UPDATE_DELAY_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let update = Stored::<PointerUpdate>::decode(due)?;
-        self.0.apply(group, &update.value).await
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<PointerUpdate>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<PointerUpdate>, Refusal> {
+        self.0.apply(&due.value).await?;
+        Ok(Next::Done)
     }
 }

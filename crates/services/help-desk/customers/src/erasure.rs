@@ -19,13 +19,12 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Refusal};
-use records::Record;
 use requests::errors::internal;
 use requests::validate;
 use service_kit::erasures::{ERASURE_JOB, Tombstone, Unlisted};
 use service_kit::{
-    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Scan, ServiceContext, Stored, Timer,
-    Transaction,
+    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Job, Next, Scan, ServiceContext,
+    Stored, Transaction,
 };
 use tokio::time::sleep;
 
@@ -97,37 +96,39 @@ struct Cleared {
     erased_wall_ms: u64,
 }
 
-/// The timer of [`ErasureJob`].
+/// The job of [`ErasureJob`].
 pub(crate) struct Eraser(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Eraser {
-    fn kind(&self) -> &'static str {
-        ErasureJob::KIND
-    }
+impl Job for Eraser {
+    type Record = ErasureJob;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
+    const HORIZON_MS: Option<u64> = Some(0);
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<ErasureJob>,
+        writes: &mut Transaction,
+    ) -> Result<Next<ErasureJob>, Refusal> {
         let service = &*self.0;
-        let mut job = Stored::<ErasureJob>::decode(due)?;
+        let mut job = due.clone();
         let fence = Fence::new(&service.context, &job.value.fence_id);
         if !job.value.identities.is_empty() {
             fence.guard(Box::pin(service.run_pass(cell, &mut job))).await?;
         }
+
         let is_done = job.value.identities.is_empty()
             && Box::pin(service.has_outlasted_awaited(&job.value)).await?
             && Box::pin(service.close_fences(&job.value)).await?;
         if !is_done {
-            // The timer fires again.
-            return Ok(());
+            return Ok(Next::Wait);
         }
+
         service.context.store.request_purge(service.context.now_ms()).await?;
-        let mut writes = Transaction::default();
+        // The pass has saved its progress, so the record is newer than `due`.
         writes.require_unchanged(&job).delete::<ErasureJob>(&job.value.id);
-        service.commit(cell, writes).await
+        Ok(Next::Written)
     }
 }
 

@@ -76,13 +76,12 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     context.links.portable_erasures.set_owned(context, erasures);
     respell::start(&service);
     registry.workers.push(Arc::new(contacts::ContactWorker));
-    let timers = &mut registry.timers;
-    timers.push(Arc::new(contacts::ContactTimer(service.clone())));
-    timers.push(Arc::new(contacts::ProfileExpiry(service.clone())));
-    timers.push(Arc::new(directory::PointerTimer(service.clone())));
-    timers.push(Arc::new(erasure::Eraser(service.clone())));
-    timers.push(Arc::new(repair::RepairTimer(service.clone())));
-    timers.push(Arc::new(restored::RestoredEraser(service.clone())));
+    registry.jobs.push(Arc::new(contacts::ContactJob(service.clone())));
+    registry.jobs.push(Arc::new(contacts::ProfileExpiry(service.clone())));
+    registry.jobs.push(Arc::new(directory::PointerJob(service.clone())));
+    registry.jobs.push(Arc::new(erasure::Eraser(service.clone())));
+    registry.jobs.push(Arc::new(repair::RepairJob(service.clone())));
+    registry.jobs.push(Arc::new(restored::RestoredEraser(service.clone())));
     let handlers = [
         codes::declare,
         crm::declare,

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use records::Record;
 use service_kit::erasures::RestoredErasures;
-use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Snapshot, Stored, Timer, Transaction};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Job, Next, Order, Scan, Snapshot, Stored, Transaction,
+};
 
 use crate::Service;
 use crate::stored::{Member, Profile, ProfileRepair};
@@ -38,17 +39,19 @@ pub(crate) fn schedule(
     Ok(())
 }
 
-/// The timer of [`ProfileRepair`]. After a failure, it starts again with the first profile.
-pub(crate) struct RepairTimer(pub(crate) Arc<Service>);
+/// The job of [`ProfileRepair`]. After a failure, it starts again with the first profile.
+pub(crate) struct RepairJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for RepairTimer {
-    fn kind(&self) -> &'static str {
-        ProfileRepair::KIND
-    }
+impl Job for RepairJob {
+    type Record = ProfileRepair;
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<ProfileRepair>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<ProfileRepair>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<ProfileRepair>, Refusal> {
         let store = &self.0.context.store;
         let mut pages = store.pages(cell, Scan::prefix(Profile::KIND, Order::Id, ""));
         while let Some(page) = pages.next_page::<Profile>().await? {
@@ -59,9 +62,7 @@ impl Timer for RepairTimer {
                 }
             }
         }
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due).delete::<ProfileRepair>(ProfileRepair::KIND);
-        self.0.commit(cell, writes).await
+        Ok(Next::Done)
     }
 }
 

@@ -14,10 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_api::v1::{ListConversationsRequest, Refusal};
-use records::Record;
 use requests::errors::internal;
 use service_kit::erasures::{IdentitySearch, RestoredErasures, Tombstone};
-use service_kit::{Address, Entity as _, Fence, Order, Scan, Stored, Timer, Transaction};
+use service_kit::{Address, Entity as _, Fence, Job, Next, Order, Scan, Stored, Transaction};
 
 use crate::Service;
 use crate::history::ended_request;
@@ -27,18 +26,21 @@ use crate::stored::{ErasureJob, Pointer};
 /// The times of erasures in Unix milliseconds, by the hash of their identity.
 type ErasureTimes = BTreeMap<String, u64>;
 
-/// The timer of [`RestoredErasures`].
+/// The job of [`RestoredErasures`].
 pub(crate) struct RestoredEraser(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for RestoredEraser {
-    fn kind(&self) -> &'static str {
-        RestoredErasures::KIND
-    }
+impl Job for RestoredEraser {
+    type Record = RestoredErasures;
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<RestoredErasures>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<RestoredErasures>, Refusal> {
         let service = &*self.0;
-        let restored = Stored::<RestoredErasures>::decode(due)?.value;
+        let restored = due.value.clone();
         let first_cell = service.context.store.cells().first().copied();
         let first_cell = first_cell.ok_or_else(|| internal("the cluster has no cell"))?;
         let mut recent = ErasureTimes::new();
@@ -57,11 +59,13 @@ impl Timer for RestoredEraser {
         }
         let identities = lacking.len() + recent.len() - unknown.len();
         tracing::info!(identities, "applied the erasures that followed the backup");
-        let mut writes = Transaction::default();
-        writes.delete::<RestoredErasures>(&restored.id);
-        service.commit(group, writes).await?;
+
         // Until the record is deleted, a repeat must be able to create jobs.
-        fence.close().await
+        let mut deletion = Transaction::default();
+        deletion.delete::<RestoredErasures>(&restored.id);
+        service.commit(group, deletion).await?;
+        fence.close().await?;
+        Ok(Next::Written)
     }
 }
 

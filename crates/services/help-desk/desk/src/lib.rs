@@ -59,7 +59,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     context.links.personal_data.lock().push(link);
     let portable: Arc<dyn Portable> = Arc::new(portable::Replies(context.store.clone()));
     context.links.portable_replies.set(&portable);
-    registry.timers.push(Arc::new(reply_files::Sweeper(context.clone())));
+    registry.jobs.push(Arc::new(attachments::assets::Sweeper::<stored::ReplyFile>::new(context)));
     let desk = Desk {
         _portable: portable,
         _personal_data: personal_data,

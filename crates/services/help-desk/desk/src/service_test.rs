@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use attachments::assets::Sweeper;
 use ports::RecordReplica as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1 as engine;
@@ -13,10 +14,12 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
 use service_kit::testing::FixedStaff;
-use service_kit::{ConversationTags, DAY_MS, DataSubject, Redaction, Snapshot, Store};
+use service_kit::{
+    AnyJob as _, CONTROL_GROUP, ConversationTags, DAY_MS, DataSubject, Redaction, Snapshot, Store,
+};
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
-use crate::stored::Grant;
+use crate::stored::{Grant, ReplyFile};
 use crate::v1::*;
 
 const ID: &str = "c1-7";
@@ -315,11 +318,11 @@ async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
     assert_eq!(desk.refused(COLLEAGUE, download).await, ErrorReason::NotFound);
 
     let sweep = || async {
-        let sweeper = crate::reply_files::Sweeper(desk.context.clone());
+        let sweeper = Sweeper::<ReplyFile>::new(&desk.context);
         for _ in 0..2 {
             let records = desk.memory.groups[0].records();
             for due in Vec::from_iter(records.of_kind("canned_reply_file")) {
-                service_kit::Timer::fire(&sweeper, service_kit::CONTROL_GROUP, &due).await.unwrap();
+                sweeper.fire(&desk.context.store, CONTROL_GROUP, &due).await.unwrap();
             }
         }
         assets.stored.lock().len()

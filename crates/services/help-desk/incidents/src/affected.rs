@@ -13,13 +13,12 @@ use proto_api::v1::{
     ConversationState, ConversationSummary, ErrorReason, ListConversationsRequest,
     PostNoticeRequest, Refusal,
 };
-use records::Record;
 use requests::errors::{is_transient, outcome_unknown};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS,
-    MINUTE_MS, PersonalData, Redaction, Scan, Snapshot, Stored, Timer, Transaction, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS, Job,
+    MINUTE_MS, Next, PersonalData, Redaction, Scan, Snapshot, Stored, Transaction, locales,
 };
 
 use crate::notices::{self, VisibleIncident};
@@ -118,21 +117,21 @@ pub(crate) fn handle_event(
     Ok(())
 }
 
-pub(crate) struct SightingTimer(pub(crate) Arc<Service>);
+pub(crate) struct SightingJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for SightingTimer {
-    fn kind(&self) -> &'static str {
-        Sighting::KIND
-    }
+impl Job for SightingJob {
+    type Record = Sighting;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(MOVE_DELAY_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(MOVE_DELAY_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Sighting>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Sighting>, Refusal> {
         let service = &*self.0;
-        let due = Stored::<Sighting>::decode(due)?;
         let view = service.board.view();
         let seen = &due.value;
         let was_open = |shown: &&VisibleIncident| seen.is_during(&shown.record);
@@ -144,9 +143,7 @@ impl Timer for SightingTimer {
                 record(service, shown, &found, seen).await?;
             }
         }
-        let mut writes = Transaction::default();
-        (writes.require_unchanged(&due)).delete::<Sighting>(&seen.id());
-        service.context.store.commit(group, writes).await.map(drop)
+        Ok(Next::Done)
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    CONTROL_GROUP, ClusterNode, Entity as _, Event, Stored, Timer, Transaction, ask_groups,
+    CONTROL_GROUP, ClusterNode, Entity as _, Event, Job, Next, Stored, Transaction, ask_groups,
 };
 use tokio::time::Instant;
 
@@ -120,9 +120,9 @@ fn details(source: &Source, affects_customers: bool) -> IncidentDetails {
     }
 }
 
-pub(crate) struct OutageTimer(pub(crate) Arc<Service>);
+pub(crate) struct OutageJob(pub(crate) Arc<Service>);
 
-impl OutageTimer {
+impl OutageJob {
     /// Returns true if the source is a channel, or if a cell does not answer.
     async fn affects_customers(&self, source: &Source) -> bool {
         if source.site.is_empty() {
@@ -176,29 +176,30 @@ impl OutageTimer {
 }
 
 #[async_trait::async_trait]
-impl Timer for OutageTimer {
-    fn kind(&self) -> &'static str {
-        Outage::KIND
-    }
+impl Job for OutageJob {
+    type Record = Outage;
 
     /// Runs one at a time, because new incidents would conflict over their number.
-    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(_due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.next().is_none()
     }
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Outage>::decode(due)?;
-        let mut outage = due.value.clone();
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Outage>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Outage>, Refusal> {
+        let outage = &due.value;
         let source = outage.source.clone().unwrap_or_default();
-        let edit = self.change(source, outage.is_down).await?;
-        let mut writes = edit.map(Edit::finish).unwrap_or_default();
-        outage.is_handled = true;
-        if outage.is_down {
-            writes.update(&due, &outage);
-        } else {
-            (writes.require_unchanged(&due)).delete::<Outage>(&outage.id());
+        if let Some(edit) = self.change(source, outage.is_down).await? {
+            *writes = edit.finish();
         }
+
         writes.use_reserve();
-        self.0.context.store.commit(group, writes).await.map(drop)
+        if outage.is_down {
+            return Ok(Next::Again(Outage { is_handled: true, ..outage.clone() }));
+        }
+        Ok(Next::Done)
     }
 }

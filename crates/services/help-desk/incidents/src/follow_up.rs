@@ -7,9 +7,8 @@
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use records::Record;
 use service_kit::{
-    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Scan, Stored, Timer,
+    Address, DAY_MS, Entity as _, Job, Next, OutboxMail, OutboxMessage, Purpose, Scan, Stored,
     Transaction, locales,
 };
 
@@ -67,30 +66,29 @@ pub(crate) async fn restart(
     Ok(())
 }
 
-pub(crate) struct MailingTimer(pub(crate) Arc<Service>);
+pub(crate) struct MailingJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for MailingTimer {
-    fn kind(&self) -> &'static str {
-        Mailing::KIND
-    }
+impl Job for MailingJob {
+    type Record = Mailing;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(PAGE_SPAN_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(PAGE_SPAN_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.context.store;
-        let due = Stored::<Mailing>::decode(due)?;
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Mailing>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Mailing>, Refusal> {
         let mut mailing = due.value.clone();
         let scan = Scan {
             cursor: mailing.cursor,
             limit: PAGE_ITEMS,
             ..model::parts_of::<Affected>(mailing.incident)
         };
-        let page = store.scan::<Affected>(group, scan).await?;
+        let page = self.0.context.store.scan::<Affected>(group, scan).await?;
+
         let compensation = mailing.follow_up.clone().unwrap_or_default().compensation;
-        let mut writes = Transaction::default();
         let mut at_ms = self.0.context.now_ms();
         for found in &page.items {
             if found.value.follow_up() != FollowUpState::Unspecified {
@@ -105,16 +103,16 @@ impl Timer for MailingTimer {
             writes.update(found, &scheduled);
             at_ms += SPACING_MS;
         }
+
         mailing.due_wall_ms = if page.next_cursor.is_empty() { 0 } else { at_ms };
         mailing.cursor = page.next_cursor;
-        writes.update(&due, &mailing);
-        store.commit(group, writes).await.map(drop)
+        Ok(Next::Again(mailing))
     }
 }
 
-pub(crate) struct SendTimer(pub(crate) Arc<Service>);
+pub(crate) struct SendJob(pub(crate) Arc<Service>);
 
-impl SendTimer {
+impl SendJob {
     /// Returns the customer's own address, then their verified ones, and their language.
     async fn addresses(
         &self,
@@ -189,23 +187,18 @@ impl SendTimer {
 }
 
 #[async_trait::async_trait]
-impl Timer for SendTimer {
-    fn kind(&self) -> &'static str {
-        Affected::KIND
-    }
+impl Job for SendJob {
+    type Record = Affected;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(PAGE_SPAN_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(PAGE_SPAN_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Affected>::decode(due)?;
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due);
-        match self.advance(group, &due.value, &mut writes).await? {
-            Some(next) => writes.put(&next),
-            None => writes.delete::<Affected>(&due.value.id()),
-        };
-        self.0.context.store.commit(group, writes).await.map(drop)
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Affected>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Affected>, Refusal> {
+        let next = self.advance(group, &due.value, writes).await?;
+        Ok(next.map_or(Next::Done, Next::Again))
     }
 }

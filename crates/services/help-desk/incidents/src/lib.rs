@@ -80,12 +80,11 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     links.personal_data.lock().push(Arc::downgrade(&data));
 
     registry.workers.push(Arc::new(Feed(service.clone())));
-    let timers = &mut registry.timers;
-    timers.push(Arc::new(automatic::OutageTimer(service.clone())));
-    timers.push(Arc::new(progress::IncidentTimer(service.clone())));
-    timers.push(Arc::new(affected::SightingTimer(service.clone())));
-    timers.push(Arc::new(follow_up::MailingTimer(service.clone())));
-    timers.push(Arc::new(follow_up::SendTimer(service.clone())));
+    registry.jobs.push(Arc::new(automatic::OutageJob(service.clone())));
+    registry.jobs.push(Arc::new(progress::IncidentJob(service.clone())));
+    registry.jobs.push(Arc::new(affected::SightingJob(service.clone())));
+    registry.jobs.push(Arc::new(follow_up::MailingJob(service.clone())));
+    registry.jobs.push(Arc::new(follow_up::SendJob(service.clone())));
 
     let watcher = service.clone();
     let stop = context.stop.clone();

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use records::Record;
-use service_kit::{CONTROL_GROUP, DataClass, Entity, RetryPolicy, Stored, Timer, Transaction};
+use records::{Key, Record};
+use service_kit::{DataClass, Entity, Job, Next, RetryPolicy, Stored, Transaction};
 
 use crate::edit::Edit;
 use crate::model::{self, part_id};
@@ -15,20 +15,16 @@ use crate::{Service, affected, follow_up, overrides};
 
 const RETRY: RetryPolicy = RetryPolicy::fixed(5_000);
 
-pub(crate) struct IncidentTimer(pub(crate) Arc<Service>);
+pub(crate) struct IncidentJob(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for IncidentTimer {
-    fn kind(&self) -> &'static str {
-        IncidentRecord::KIND
-    }
+impl Job for IncidentJob {
+    type Record = IncidentRecord;
 
-    fn cascades(&self) -> bool {
-        true
-    }
+    const CASCADES: bool = true;
 
     /// Lets one incident at a time pause or resume queues, because incidents share their pauses.
-    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         let changes_pauses = |record: &Record| {
             let is_pending = |step: &Step| step.is_pause() && !step.is_done;
             let found = Stored::<IncidentRecord>::decode(record);
@@ -37,25 +33,35 @@ impl Timer for IncidentTimer {
         !changes_pauses(due) || running.filter(|record| changes_pauses(record)).count() == 0
     }
 
-    async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<IncidentRecord>,
+        writes: &mut Transaction,
+    ) -> Result<Next<IncidentRecord>, Refusal> {
         let service = &*self.0;
-        let store = &service.context.store;
         // A former leader's replica may be stale, and must not act on the cells.
-        let number = Stored::<IncidentRecord>::decode(due)?.value.number;
-        let found = model::read(store, number).await?;
+        let found = model::read(&service.context.store, due.value.number).await?;
         if found.revision != due.revision {
-            return Ok(());
+            return Ok(Next::Wait);
         }
+
+        // An incident with an expiry has no timer, so only the end of its period runs this job.
+        // The stored expiry decides, because release 0.3.0 stored a timer in its place.
+        let key = Key::new(IncidentRecord::KIND, &due.value.id());
+        let stored = service.context.store.local_control().0.get(&key);
+        if stored.is_some_and(|stored| DataClass::Operations.owns(stored.expires_at_ms)) {
+            delete_parts(&due.value, writes);
+            return Ok(Next::Done);
+        }
+
         let deadline_ms = found.value.deadline_ms();
-        // An incident with an expiry has no timer, so only the end of its period fires this.
-        let writes = if DataClass::Operations.owns(due.expires_at_ms) {
-            deletion(&found)
-        } else if deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
+        *writes = if deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
             meet_deadline(service, found).await?
         } else {
             work(service, &found.value).await?
         };
-        store.commit(CONTROL_GROUP, writes).await.map(drop)
+        Ok(Next::Written)
     }
 }
 
@@ -72,19 +78,15 @@ async fn meet_deadline(
     Ok(edit.finish())
 }
 
-/// Returns the writes that delete an incident with its timeline and its scripts.
-fn deletion(found: &Stored<IncidentRecord>) -> Transaction {
-    let record = &found.value;
-    let mut writes = Transaction::default();
+/// Adds the deletion of an incident's timeline and scripts.
+fn delete_parts(record: &IncidentRecord, writes: &mut Transaction) {
     for position in 1..=record.entries {
         writes.delete::<EntryRecord>(&part_id(record.number, position));
     }
     for &version in &record.script_versions {
         writes.delete::<ScriptRecord>(&part_id(record.number, version));
     }
-    writes.require_unchanged(found).delete::<IncidentRecord>(&record.id());
     tracing::info!(incident = record.number, "retention is deleting an incident");
-    writes
 }
 
 /// Does one round of background work, and returns the writes that record its progress.

@@ -6,11 +6,9 @@
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use records::Record;
 use requests::errors::is_permanent;
 use service_kit::{
-    Entity as _, FeedEvent, NewTicket, Registry, Snapshot, Stored, TicketOrigin, Timer,
-    Transaction, Worker,
+    FeedEvent, Job, NewTicket, Next, Registry, Snapshot, Stored, TicketOrigin, Transaction, Worker,
 };
 
 use crate::Surveys;
@@ -19,7 +17,7 @@ use crate::stored::{Handover, Step, Survey, Task};
 
 pub(crate) fn register(service: &Arc<Surveys>, registry: &mut Registry) {
     registry.workers.push(service.clone());
-    registry.timers.push(Arc::new(Tasks(service.clone())));
+    registry.jobs.push(Arc::new(Tasks(service.clone())));
 }
 
 impl Worker for Surveys {
@@ -120,59 +118,37 @@ fn note_spam(
 struct Tasks(Arc<Surveys>);
 
 #[async_trait::async_trait]
-impl Timer for Tasks {
-    fn kind(&self) -> &'static str {
-        Task::KIND
+impl Job for Tasks {
+    type Record = Task;
+
+    const READS_AS_LEADER: bool = true;
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
+
+    fn postpone(failed: &Task, now_ms: u64) -> Option<Task> {
+        Some(failed.postponed(now_ms))
     }
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
-
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Task>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Task>, Refusal> {
         let service = &self.0;
-        let due = Stored::<Task>::decode(due)?;
         let task = &due.value;
-        let result = match task.step() {
-            Step::Open => service.open(cell, task).await,
-            Step::FollowUp => service.follow_up(cell, &task.survey_id).await,
-            Step::Invite => service.invite(cell, &task.survey_id).await,
-            Step::Thank => service.thank(cell, &task.survey_id).await,
-            Step::Import | Step::Unspecified => service.import(cell, task).await,
+        *writes = match task.step() {
+            Step::Open => service.open(cell, task).await?,
+            Step::FollowUp => service.follow_up(cell, &task.survey_id).await?,
+            Step::Invite => service.invite(cell, &task.survey_id).await?,
+            Step::Thank => service.thank(cell, &task.survey_id).await?,
+            Step::Import | Step::Unspecified => service.import(cell, task).await?,
         };
-        service.settle(cell, &due, result).await
+        writes.may_wait();
+        Ok(Next::Done)
     }
 }
 
 impl Surveys {
-    /// Commits a step's writes together with the deletion of its task, or else postpones the task.
-    async fn settle(
-        &self,
-        cell: u32,
-        due: &Stored<Task>,
-        result: Result<Transaction, Refusal>,
-    ) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        let refused = match result {
-            Ok(mut writes) => {
-                writes.require_unchanged(due).delete::<Task>(&due.value.id()).may_wait();
-                match store.commit(cell, writes).await {
-                    Ok(_) => return Ok(()),
-                    Err(refused) => refused,
-                }
-            }
-            Err(refused) => refused,
-        };
-        let mut writes = Transaction::default();
-        writes.update(due, &due.value.postponed(self.context.now_ms()));
-        store.commit(cell, writes).await?;
-        Err(refused)
-    }
-
     /// Stores the engine's rating under the time of its event.
     async fn import(&self, cell: u32, task: &Task) -> Result<Transaction, Refusal> {
         match self.current(cell, &task.survey_id).await? {

@@ -29,7 +29,6 @@ struct TeamChat {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
     let chat = TeamChat { context: context.clone(), staff };
-    let eraser = model::PreviewEraser(context.store.clone());
-    registry.timers.push(Arc::new(eraser));
+    registry.jobs.push(Arc::new(model::PreviewEraser));
     registry.serve(&v1::SCHEMA, &[handlers::declare], chat);
 }

@@ -4,8 +4,7 @@
 //! room's unread messages therefore reads no message.
 
 use proto_api::v1::Refusal;
-use records::Record;
-use service_kit::{DAY_MS, Entity as _, Era, Store, Stored, Timer, Transaction};
+use service_kit::{DAY_MS, Entity as _, Era, Job, Next, Stored, Transaction};
 
 use crate::stored::{Day, Post, ReadPosition, ReadPositions, RoomHead};
 use crate::v1::TeamMessage;
@@ -149,26 +148,27 @@ impl ReadPositions {
 }
 
 /// Erases the text in a room's head once the message that it was copied from has expired.
-pub(crate) struct PreviewEraser(pub(crate) Store);
+pub(crate) struct PreviewEraser;
 
 #[async_trait::async_trait]
-impl Timer for PreviewEraser {
-    fn kind(&self) -> &'static str {
-        RoomHead::KIND
-    }
+impl Job for PreviewEraser {
+    type Record = RoomHead;
 
-    fn deletes(&self, _due: &Record) -> bool {
+    fn deletes(_due: &RoomHead) -> bool {
         true
     }
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<RoomHead>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<RoomHead>,
+        writes: &mut Transaction,
+    ) -> Result<Next<RoomHead>, Refusal> {
         let mut head = due.value.clone();
         if let Some(last) = &mut head.last {
             last.text.clear();
         }
-        let mut writes = Transaction::default();
-        writes.update(&due, &head).use_reserve();
-        self.0.commit(group, writes).await.map(drop)
+        writes.use_reserve();
+        Ok(Next::Again(head))
     }
 }

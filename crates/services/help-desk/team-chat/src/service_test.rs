@@ -147,7 +147,7 @@ async fn expired_messages_disappear_and_numbering_continues() {
     let store = &chat.context.store;
     let query = Query::Get(Key::new(RoomHead::KIND, "all"));
     let due = store.query(1, query, None).await.unwrap().records.remove(0);
-    chat.registry.timers[0].fire(1, &due).await.unwrap();
+    chat.registry.jobs[0].fire(&chat.context.store, 1, &due).await.unwrap();
     let head = store.get::<RoomHead>(1, "all").await.unwrap().unwrap().value;
     assert_eq!(head.due_at_ms(), 0);
     assert_eq!(head.last.unwrap().text, "");

@@ -4,8 +4,9 @@
 //! cursor therefore expires exactly if it lacks one of them, whatever the clocks show.
 
 use proto_api::v1::Refusal;
-use records::Record;
-use service_kit::{DAY_MS, Entity as _, Scan, ServiceContext, Store, Stored, Timer, Transaction};
+use service_kit::{
+    DAY_MS, Entity as _, Job, Next, Scan, ServiceContext, Store, Stored, Transaction,
+};
 use ticket_records::entities::SINGLETON_ID;
 use ticket_records::stored::{DeletedTicket, DeletionHorizon, TicketRecord};
 
@@ -40,29 +41,30 @@ pub(crate) async fn dropped_revision(store: &Store, cell: u32) -> Result<u64, Re
     Ok(horizon.map_or(0, |horizon| horizon.value.revision))
 }
 
-/// The timer of [`DeletionHorizon`].
+/// The job of [`DeletionHorizon`].
 pub(crate) struct Pruner(pub(crate) ServiceContext);
 
 #[async_trait::async_trait]
-impl Timer for Pruner {
-    fn kind(&self) -> &'static str {
-        DeletionHorizon::KIND
-    }
+impl Job for Pruner {
+    type Record = DeletionHorizon;
 
-    fn deletes(&self, _due: &Record) -> bool {
+    fn deletes(_due: &DeletionHorizon) -> bool {
         true
     }
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.store;
-        let due = Stored::<DeletionHorizon>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        _due: &Stored<DeletionHorizon>,
+        writes: &mut Transaction,
+    ) -> Result<Next<DeletionHorizon>, Refusal> {
         let now_ms = self.0.now_ms();
         let all = Scan::written_from(DeletedTicket::KIND, 0, "");
         let scan = Scan { limit: DROPPED_PER_COMMIT, ..all };
-        let oldest = store.scan::<DeletedTicket>(cell, scan).await?;
+        let oldest = self.0.store.scan::<DeletedTicket>(cell, scan).await?;
+
         let due_wall_ms = if oldest.next_cursor.is_empty() { now_ms + KEPT_MS } else { now_ms };
         let mut horizon = DeletionHorizon { due_wall_ms, ..due.value };
-        let mut writes = Transaction::default();
         for found in oldest.items {
             let kept_until_ms = found.value.wall_ms + KEPT_MS;
             if now_ms < kept_until_ms {
@@ -72,7 +74,6 @@ impl Timer for Pruner {
             horizon.revision = found.revision;
             writes.delete::<DeletedTicket>(&found.value.ticket_id);
         }
-        writes.update(&due, &horizon);
-        store.commit(cell, writes).await.map(drop)
+        Ok(Next::Again(horizon))
     }
 }

@@ -16,5 +16,5 @@ use service_kit::{Registry, ServiceContext};
 
 /// Adds the timer that drops old deletions to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    registry.timers.push(Arc::new(deletions::Pruner(context.clone())));
+    registry.jobs.push(Arc::new(deletions::Pruner(context.clone())));
 }

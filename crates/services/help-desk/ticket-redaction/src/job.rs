@@ -17,12 +17,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::RedactConversationRequest;
-use records::Record;
 use requests::errors::{is_conversation_gone, read_timed_out};
 use service_kit::redaction::Secrets;
 use service_kit::{
-    Address, DataSubject, Entity as _, MINUTE_MS, PersonalData, Redaction, RetryPolicy,
-    ServiceContext, Stored, Timer, Transaction, retry_on_conflict, sees_everything,
+    Address, DataSubject, Job, MINUTE_MS, Next, PersonalData, Redaction, RetryPolicy,
+    ServiceContext, Stored, Transaction, retry_on_conflict, sees_everything,
 };
 use ticket_model::v1::GetTicketRequest;
 use ticket_records::entities::part_id;
@@ -69,51 +68,55 @@ pub async fn has_hidden_tickets(
     context.tolerate("find the tickets of a redaction", found).unwrap_or(true)
 }
 
-/// The timer of [`RedactionJob`].
+/// The job of [`RedactionJob`].
 pub(crate) struct Redactor(pub(crate) ServiceContext);
 
 #[async_trait::async_trait]
-impl Timer for Redactor {
-    fn kind(&self) -> &'static str {
-        RedactionJob::KIND
-    }
+impl Job for Redactor {
+    type Record = RedactionJob;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.store;
-        let mut job = Stored::<RedactionJob>::decode(due)?;
-        if !job.value.ticket_id.is_empty() {
-            let result = Box::pin(self.apply(cell, &job.value)).await;
-            let next = match &result {
-                Ok(()) => RedactionJob {
-                    id: job.value.id.clone(),
-                    needs_purge: job.value.needs_purge,
-                    due_wall_ms: 1,
-                    ..RedactionJob::default()
-                },
-                Err(refused) => {
-                    self.0.log_failure("redact a message", refused);
-                    let due_wall_ms =
-                        RETRY.due_by_age_ms(job.value.created_wall_ms, self.0.now_ms());
-                    RedactionJob { due_wall_ms, ..job.value.clone() }
-                }
-            };
-            let mut writes = Transaction::default();
-            writes.update(&job, &next).use_reserve();
-            match store.commit(cell, writes).await? {
-                Some(revision) if result.is_ok() => job.revision = revision,
-                _ => return Ok(()),
-            }
+    fn postpone(failed: &RedactionJob, now_ms: u64) -> Option<RedactionJob> {
+        // An emptied job has no age, and only waits to request the purge.
+        if failed.ticket_id.is_empty() {
+            return None;
         }
+        let due_wall_ms = RETRY.due_by_age_ms(failed.created_wall_ms, now_ms);
+        Some(RedactionJob { due_wall_ms, ..failed.clone() })
+    }
+
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<RedactionJob>,
+        writes: &mut Transaction,
+    ) -> Result<Next<RedactionJob>, Refusal> {
+        let store = &self.0.store;
+        let mut job = due.clone();
+        if !job.value.ticket_id.is_empty() {
+            Box::pin(self.apply(cell, &job.value)).await?;
+
+            // The job has the secret too, so it is emptied before the purge.
+            let emptied = RedactionJob {
+                id: job.value.id.clone(),
+                needs_purge: job.value.needs_purge,
+                due_wall_ms: 1,
+                ..RedactionJob::default()
+            };
+            let mut emptying = Transaction::default();
+            emptying.update(&job, &emptied).use_reserve();
+            let Some(revision) = store.commit(cell, emptying).await? else {
+                return Ok(Next::Wait);
+            };
+            job.revision = revision;
+        }
+
         if job.value.needs_purge {
             store.request_purge(self.0.now_ms()).await?;
         }
-        let mut writes = Transaction::default();
         writes.require_unchanged(&job).delete::<RedactionJob>(&job.value.id);
-        store.commit(cell, writes).await.map(drop)
+        Ok(Next::Written)
     }
 }
 

@@ -31,5 +31,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [files, kept_files, file_keepers]);
     let redactor = Arc::new(job::Redactor(context.clone()));
     context.repeats_endings(restored::KIND, &redactor);
-    registry.timers.push(redactor);
+    registry.jobs.push(redactor);
 }

@@ -4,11 +4,10 @@
 //! jobs. A job's timer runs it until it succeeds, possibly more than once, so every job is idempotent.
 
 use proto_api::v1::Refusal;
-use records::Record;
 use requests::errors::is_permanent;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, Purpose, RetryPolicy, Scan,
-    Snapshot, Stored, Timer, Transaction, Worker, event_fact,
+    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Next, Order, Purpose, RetryPolicy,
+    Scan, Snapshot, Stored, Transaction, Worker, event_fact,
 };
 use ticket_records::entities::Dimension;
 use ticket_records::model::ACTIVE;
@@ -94,63 +93,60 @@ impl Worker for Jobs {
 
 // Jobs have no horizon, because staff choose the date of a follow-up.
 #[async_trait::async_trait]
-impl Timer for Jobs {
-    fn kind(&self) -> &'static str {
-        Job::KIND
+impl service_kit::Job for Jobs {
+    type Record = Job;
+
+    const READS_AS_LEADER: bool = true;
+
+    fn postpone(failed: &Job, now_ms: u64) -> Option<Job> {
+        let due_wall_ms = RETRY.due_by_age_ms(failed.created_wall_ms, now_ms);
+        Some(Job { due_wall_ms, ..failed.clone() })
     }
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Job>::decode(due)?;
-        let mut job = due.value.clone();
-        let mut writes = Transaction::default();
-        // An edit can add the job again while it runs.
-        writes.require_unchanged(&due).use_reserve().may_wait();
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Job>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Job>, Refusal> {
+        let job = &due.value;
         let result = match job.kind() {
             // The end of a wrap-up has a built-in rule, and so no trigger.
             JobKind::ApplyRule if job.trigger() == RuleTrigger::Unspecified => {
-                Box::pin(self.0.resolve_wrapped_up(&job)).await
+                Box::pin(self.0.resolve_wrapped_up(job)).await
             }
-            JobKind::ApplyRule => Box::pin(self.0.trigger_rules(&job)).await,
-            JobKind::PostReply => Box::pin(self.0.post_reply(&job)).await,
+            JobKind::ApplyRule => Box::pin(self.0.trigger_rules(job)).await,
+            JobKind::PostReply => Box::pin(self.0.post_reply(job)).await,
             JobKind::FollowTicket => Box::pin(self.0.follow(&job.subject)).await,
             JobKind::Merge => Box::pin(self.0.copy_merged(&job.subject)).await,
             JobKind::MailUnread => Box::pin(self.0.mail_unread(&job.subject)).await,
             JobKind::ApplyAddress => Box::pin(self.0.apply_address(cell, &job.subject)).await,
-            JobKind::SpreadPrivacy => Box::pin(self.0.spread_privacy(&job)).await,
-            JobKind::AwaitCall => self.await_call(&job).await,
-            JobKind::FollowUp => self.follow_up(&job).await,
-            JobKind::ResolveLinked => self.resolve_linked(&job).await,
-            JobKind::NotifyParent => self.notify_parent(&job).await,
+            JobKind::SpreadPrivacy => Box::pin(self.0.spread_privacy(job)).await,
+            JobKind::AwaitCall => self.await_call(job).await,
+            JobKind::FollowUp => self.follow_up(job).await,
+            JobKind::ResolveLinked => self.resolve_linked(job).await,
+            JobKind::NotifyParent => self.notify_parent(job).await,
             // A newer version wrote it, and runs it once it leads.
-            JobKind::Unspecified => return Ok(()),
+            JobKind::Unspecified => return Ok(Next::Wait),
         };
-        let now_ms = self.0.context.now_ms();
+
+        writes.use_reserve().may_wait();
         let runs_twice = matches!(job.kind(), JobKind::ResolveLinked | JobKind::SpreadPrivacy);
         match result {
             // A second pass finds the tickets that were linked or changed during the first.
             Ok(()) if runs_twice && job.number == 0 => {
-                job.number = 1;
-                job.due_wall_ms = now_ms + MINUTE_MS;
-                writes.put(&job)
+                let due_wall_ms = self.0.context.now_ms() + MINUTE_MS;
+                Ok(Next::Again(Job { number: 1, due_wall_ms, ..job.clone() }))
             }
-            Err(refused) if !is_permanent(&refused) => {
-                self.0.context.log_failure("run a ticket's job", &refused);
-                job.due_wall_ms = RETRY.due_by_age_ms(job.created_wall_ms, now_ms);
-                writes.put(&job)
-            }
-            Err(refused) => {
+            Ok(()) => Ok(Next::Done),
+            Err(refused) if is_permanent(&refused) => {
                 let kind = job.kind().as_str_name();
                 let reason = refused.reason().as_str_name();
                 tracing::info!(cell, kind, reason, "a ticket job no longer applies");
-                writes.delete::<Job>(&job.id)
+                Ok(Next::Done)
             }
-            Ok(()) => writes.delete::<Job>(&job.id),
-        };
-        self.0.context.store.commit(cell, writes).await.map(drop)
+            Err(refused) => Err(refused),
+        }
     }
 }
 

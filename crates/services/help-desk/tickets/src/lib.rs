@@ -270,14 +270,14 @@ pub fn register(
     registry.routes.push(files::router(service.clone()));
     let jobs = Arc::new(jobs::Jobs(service.clone()));
     registry.workers.push(jobs.clone());
-    registry.timers.push(jobs);
-    registry.timers.push(Arc::new(notifications::Collector(service.clone())));
-    registry.timers.push(Arc::new(notifications::DigestSender(service.clone())));
-    registry.timers.push(Arc::new(sweep::Sweeper(service.clone())));
-    registry.timers.push(Arc::new(sync::SyncTimer(service.clone())));
-    registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
-    registry.timers.push(Arc::new(restate::RestatementTimer(service.clone())));
-    (registry.timers).push(Arc::new(lifecycle::Lifecycle(service.clone())));
+    registry.jobs.push(jobs);
+    registry.jobs.push(Arc::new(notifications::Collector(service.clone())));
+    registry.jobs.push(Arc::new(notifications::DigestSender(service.clone())));
+    registry.jobs.push(Arc::new(sweep::Sweeper(service.clone())));
+    registry.jobs.push(Arc::new(sync::SyncJob(service.clone())));
+    registry.jobs.push(Arc::new(rescan::Rescanner(service.clone())));
+    registry.jobs.push(Arc::new(restate::RestatementJob(service.clone())));
+    registry.jobs.push(Arc::new(lifecycle::Lifecycle(service.clone())));
     Ports { privacy, queues: service }
 }
 

@@ -6,14 +6,13 @@ use std::slice;
 
 use mutants::mutant;
 use proto_api::v1::Refusal;
-use records::Record;
 use requests::errors::is_permanent;
 use serde_json::Value;
 use service_kit::erasures::IdentitySearch;
 use service_kit::mail_fields::is_address;
 use service_kit::{
-    Address, AddressHolder, DataSubject, Entity, Order, PersonalData, Redaction, Scan, Stored,
-    Timer, Transaction, contended, retry_on_conflict,
+    Address, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
+    Stored, Transaction, contended, retry_on_conflict,
 };
 use ticket_records::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
@@ -34,32 +33,33 @@ const ERASED_PER_COMMIT: u32 = 100;
 pub(crate) struct Lifecycle(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for Lifecycle {
-    fn kind(&self) -> &'static str {
-        TicketRecord::KIND
+impl service_kit::Job for Lifecycle {
+    type Record = TicketRecord;
+
+    const CASCADES: bool = true;
+
+    fn deletes(due: &TicketRecord) -> bool {
+        !due.ticket().is_active()
     }
 
-    fn deletes(&self, due: &Record) -> bool {
-        Stored::<TicketRecord>::decode(due).is_ok_and(|due| !due.value.ticket().is_active())
-    }
-
-    fn cascades(&self) -> bool {
-        true
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<TicketRecord>::decode(due)?;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<TicketRecord>,
+        writes: &mut Transaction,
+    ) -> Result<Next<TicketRecord>, Refusal> {
         let ticket = due.value.ticket();
         if !ticket.is_active() {
-            self.0.delete(cell, &due, false).await?;
+            self.0.delete(cell, due, false).await?;
             let ticket = due.value.id();
             tracing::info!(ticket, "retention deleted a ticket");
-            return Ok(());
+            return Ok(Next::Written);
         }
         if ticket.live {
-            // The agent may have answered in time. After a copy, the commit below conflicts.
+            // The agent may have answered in time. After a copy, this job's commit conflicts.
             self.0.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
         }
+
         let policy = self.0.policy()?;
         let is_over = (1..=policy.now_ms).contains(&ticket.snoozed_until_wall_ms);
         let is_import = due.value.imported.is_some() && due.value.rule_state.is_none();
@@ -71,20 +71,19 @@ impl Timer for Lifecycle {
             }
             policy.unassign_import(ticket);
             plan_import(&mut record, &policy);
-            let mut writes = Transaction::default();
-            writes.update(&due, &record);
             writes.use_reserve().event(event_facts::restatement(&record));
-            return self.0.context.store.commit(cell, writes).await.map(drop);
+            return Ok(Next::Again(record));
         }
-        let mut edit = Edit::new(&policy, due, Actor::system());
+
+        let mut edit = Edit::new(&policy, due.clone(), Actor::system());
         edit.drop_lost_assignee();
         if is_over && !mutant!(SnoozeNeverWakes) {
             edit.reopen();
         }
-        let (mut writes, _) = self.0.finish(edit)?;
+        *writes = self.0.finish(edit)?.0;
         // A full store must not stop escalations, or keep a ticket snoozed.
         writes.use_reserve();
-        self.0.context.store.commit(cell, writes).await.map(drop)
+        Ok(Next::Written)
     }
 }
 

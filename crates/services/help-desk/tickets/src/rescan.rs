@@ -7,11 +7,10 @@
 //! first lists the tickets, and repeats the jobs whose results another cell may lack.
 
 use proto_api::v1::{ConversationSummary, ListConversationsRequest, Refusal, SearchArchiveRequest};
-use records::Record;
 use requests::errors::read_timed_out;
 use service_kit::{
-    Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, RESTORED_EVENT, Scan, Snapshot, Stored,
-    Timer, Transaction, group_name, locate_conversation,
+    Entity as _, FeedEvent, FeedGap, Job, MINUTE_MS, Next, Order, RESTORED_EVENT, Scan, Snapshot,
+    Stored, Transaction, group_name, locate_conversation,
 };
 use ticket_records::entities::SINGLETON_ID;
 
@@ -50,23 +49,23 @@ pub(crate) fn schedule(
     Ok(())
 }
 
-/// The timer of [`Rescan`].
+/// The job of [`Rescan`].
 pub(crate) struct Rescanner(pub(crate) Shared);
 
 impl Rescanner {
-    /// Repeats the jobs of a page of tickets.
+    /// Repeats the jobs of a page of tickets, and returns the next step.
     async fn repeat_jobs(
         &self,
         cell: u32,
-        due: &Stored<Rescan>,
+        rescan: &Rescan,
         since_wall_ms: u64,
-    ) -> Result<(), Refusal> {
+        writes: &mut Transaction,
+    ) -> Result<Rescan, Refusal> {
         let store = &self.0.context.store;
         let all = Scan::prefix(TicketRecord::KIND, Order::Id, "");
-        let scan = Scan { cursor: due.value.page_token.clone(), limit: TICKETS_PER_STEP, ..all };
+        let scan = Scan { cursor: rescan.page_token.clone(), limit: TICKETS_PER_STEP, ..all };
         let page = store.scan::<TicketRecord>(cell, scan).await?;
         let policy = self.0.policy()?;
-        let mut writes = Transaction::default();
         for found in &page.items {
             for job in found.value.jobs_after_restore(cell, &policy, since_wall_ms) {
                 writes.put(&job);
@@ -74,8 +73,7 @@ impl Rescanner {
         }
         let page_token = page.next_cursor;
         let tickets_since_wall_ms = (!page_token.is_empty()).then_some(since_wall_ms);
-        writes.update(due, &Rescan { page_token, tickets_since_wall_ms, ..due.value.clone() });
-        store.commit(cell, writes).await.map(drop)
+        Ok(Rescan { page_token, tickets_since_wall_ms, ..rescan.clone() })
     }
 
     /// Returns a page that lacks none of this cell's conversations, and the next page's token.
@@ -114,19 +112,22 @@ impl Rescanner {
 }
 
 #[async_trait::async_trait]
-impl Timer for Rescanner {
-    fn kind(&self) -> &'static str {
-        Rescan::KIND
-    }
+impl Job for Rescanner {
+    type Record = Rescan;
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Rescan>::decode(due)?;
-        if let Some(since_wall_ms) = due.value.tickets_since_wall_ms {
-            return self.repeat_jobs(cell, &due, since_wall_ms).await;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Rescan>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Rescan>, Refusal> {
+        let rescan = &due.value;
+        if let Some(since_wall_ms) = rescan.tickets_since_wall_ms {
+            return self.repeat_jobs(cell, rescan, since_wall_ms, writes).await.map(Next::Again);
         }
-        let (conversations, page_token) = self.page(cell, &due.value).await?;
+
+        let (conversations, page_token) = self.page(cell, rescan).await?;
         let now_ms = self.0.context.now_ms().max(1);
-        let mut writes = Transaction::default();
         for found in conversations.into_iter().filter(|found| !found.synthetic) {
             let (home, conversation_id) = locate_conversation(&found.conversation_id)?;
             if home == cell {
@@ -137,13 +138,11 @@ impl Timer for Rescanner {
                 });
             }
         }
-        writes.require_unchanged(&due);
-        let lists_ended = due.value.lists_ended || page_token.is_empty();
-        if due.value.lists_ended && page_token.is_empty() {
-            writes.delete::<Rescan>(SINGLETON_ID);
-        } else {
-            writes.put(&Rescan { lists_ended, page_token, ..due.value.clone() });
+
+        if rescan.lists_ended && page_token.is_empty() {
+            return Ok(Next::Done);
         }
-        self.0.context.store.commit(cell, writes).await.map(drop)
+        let lists_ended = rescan.lists_ended || page_token.is_empty();
+        Ok(Next::Again(Rescan { lists_ended, page_token, ..rescan.clone() }))
     }
 }

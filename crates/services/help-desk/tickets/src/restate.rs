@@ -6,10 +6,9 @@
 //! Invariant: an event commits only if its ticket is unchanged, so it never follows a newer one.
 
 use proto_api::v1::Refusal;
-use records::Record;
 use service_kit::{
-    Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, Scan, Snapshot, Stored, Timer, Transaction,
-    event_fact,
+    Entity as _, FeedEvent, FeedGap, Job, MINUTE_MS, Next, Order, Scan, Snapshot, Stored,
+    Transaction, event_fact,
 };
 use ticket_records::entities::SINGLETON_ID;
 
@@ -50,10 +49,10 @@ fn restate(read: &Stored<TicketRecord>, writes: &mut Transaction) {
     writes.require_unchanged(read).event(event_facts::restatement(&read.value));
 }
 
-/// The timer of [`Restatement`].
-pub(crate) struct RestatementTimer(pub(crate) Shared);
+/// The job of [`Restatement`].
+pub(crate) struct RestatementJob(pub(crate) Shared);
 
-impl RestatementTimer {
+impl RestatementJob {
     /// Restates a page of the cell's tickets, and returns the next step if there is one.
     async fn page(
         &self,
@@ -84,30 +83,25 @@ impl RestatementTimer {
 }
 
 #[async_trait::async_trait]
-impl Timer for RestatementTimer {
-    fn kind(&self) -> &'static str {
-        Restatement::KIND
-    }
+impl Job for RestatementJob {
+    type Record = Restatement;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(MINUTE_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(MINUTE_MS);
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Restatement>::decode(due)?;
-        let store = &self.0.context.store;
-        let mut writes = Transaction::default();
-        let mut next = None;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Restatement>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Restatement>, Refusal> {
         if due.value.id == SINGLETON_ID {
-            next = self.page(cell, &due.value, &mut writes).await?;
-        } else if let Some(read) = store.get::<TicketRecord>(cell, &due.value.id).await? {
-            restate(&read, &mut writes);
+            let next = self.page(cell, &due.value, writes).await?;
+            return Ok(next.map_or(Next::Done, Next::Again));
         }
-        writes.require_unchanged(&due);
-        match next {
-            Some(next) => writes.put(&next),
-            None => writes.delete::<Restatement>(&due.value.id),
-        };
-        store.commit(cell, writes).await.map(drop)
+
+        if let Some(read) = self.0.context.store.get::<TicketRecord>(cell, &due.value.id).await? {
+            restate(&read, writes);
+        }
+        Ok(Next::Done)
     }
 }

@@ -7,8 +7,7 @@
 
 use futures::future::join_all;
 use proto_api::v1::Refusal;
-use records::Record;
-use service_kit::{Entity as _, Order, Scan, Stored, Timer, Transaction};
+use service_kit::{Entity as _, Job, Next, Order, Scan, Stored, Transaction};
 use ticket_records::entities::{Dimension, spam_key};
 use ticket_records::model::ACTIVE;
 
@@ -38,22 +37,27 @@ fn selects(sweep: &BlockSweep, record: &TicketRecord) -> bool {
         || (can_be_spam(record) && !is_restored && ticket.block_ids().contains(&sweep.block_id))
 }
 
-/// The timer of [`BlockSweep`].
+/// The job of [`BlockSweep`].
 pub(crate) struct Sweeper(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for Sweeper {
-    fn kind(&self) -> &'static str {
-        BlockSweep::KIND
+impl Job for Sweeper {
+    type Record = BlockSweep;
+
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
+
+    fn postpone(failed: &BlockSweep, now_ms: u64) -> Option<BlockSweep> {
+        let due_wall_ms = RETRY.due_by_age_ms(failed.created_wall_ms, now_ms);
+        Some(BlockSweep { due_wall_ms, ..failed.clone() })
     }
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<BlockSweep>,
+        writes: &mut Transaction,
+    ) -> Result<Next<BlockSweep>, Refusal> {
         let context = &self.0.context;
-        let due = Stored::<BlockSweep>::decode(due)?;
         let sweep = &due.value;
         let mut ranges = Vec::new();
         for cell in context.store.cells() {
@@ -62,20 +66,16 @@ impl Timer for Sweeper {
             }
         }
         // A cell that is down does not delay the others.
-        let has_failed = join_all(ranges).await.iter().any(Result::is_err);
-        let now_ms = context.now_ms();
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&due).use_reserve();
-        if has_failed {
-            let due_wall_ms = RETRY.due_by_age_ms(sweep.created_wall_ms, now_ms);
-            writes.put(&BlockSweep { due_wall_ms, ..sweep.clone() });
-        } else if sweep.is_repeat {
-            writes.delete::<BlockSweep>(&sweep.block_id);
-        } else {
-            let due_wall_ms = now_ms + REPEAT_MS;
-            writes.put(&BlockSweep { due_wall_ms, is_repeat: true, ..sweep.clone() });
+        for swept in join_all(ranges).await {
+            swept?;
         }
-        context.store.commit(group, writes).await.map(drop)
+
+        writes.use_reserve();
+        if sweep.is_repeat {
+            return Ok(Next::Done);
+        }
+        let due_wall_ms = context.now_ms() + REPEAT_MS;
+        Ok(Next::Again(BlockSweep { due_wall_ms, is_repeat: true, ..sweep.clone() }))
     }
 }
 

@@ -12,13 +12,12 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::{
     ConversationSummary, ErrorReason, Principal, Refusal, SupervisorServiceGetTranscriptRequest,
 };
-use records::Record;
 use requests::customer_records::identity_id;
 use requests::errors::{is_conversation_gone, not_found};
 use service_kit::erasures::Tombstone;
 use service_kit::{
-    Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Order, Scan, Stored, Timer,
-    Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
+    Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Job, Next, Order, Scan,
+    Stored, Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
 };
 use ticket_records::entities::{cause_key, customer_key, envelope_id};
 use ticket_records::model::TICKET_THREAD;
@@ -70,46 +69,41 @@ pub(crate) fn sync_task_for(entry: &FeedEvent) -> Option<SyncTask> {
     })
 }
 
-/// The timer of [`SyncTask`].
-pub(crate) struct SyncTimer(pub(crate) Shared);
+/// The job of [`SyncTask`].
+pub(crate) struct SyncJob(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for SyncTimer {
-    fn kind(&self) -> &'static str {
-        SyncTask::KIND
+impl Job for SyncJob {
+    type Record = SyncTask;
+
+    const READS_AS_LEADER: bool = true;
+    const HORIZON_MS: Option<u64> = Some(RETRY.delay_ms_max);
+
+    fn postpone(failed: &SyncTask, now_ms: u64) -> Option<SyncTask> {
+        let due_wall_ms = RETRY.due_by_age_ms(failed.requested_wall_ms, now_ms);
+        Some(SyncTask { due_wall_ms, ..failed.clone() })
     }
 
-    fn reads_as_leader(&self) -> bool {
-        true
-    }
-
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<SyncTask>::decode(due)?;
-        let id = &due.value.conversation_id;
-        let mut writes = Transaction::default();
-        let options = Options { sync_task: Some(&due), ..Options::default() };
-        let result = match self.0.run_sync(id, options).await {
-            Ok(synced) if synced.has_deleted_task => return Ok(()),
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<SyncTask>,
+        writes: &mut Transaction,
+    ) -> Result<Next<SyncTask>, Refusal> {
+        let options = Options { sync_task: Some(due), ..Options::default() };
+        let result = match self.0.run_sync(&due.value.conversation_id, options).await {
+            Ok(synced) if synced.has_deleted_task => return Ok(Next::Written),
             Ok(Synced { conversation, ticket_id, .. }) if conversation.unrouted => {
                 Box::pin(self.0.route_uncopied(&conversation, ticket_id.as_deref())).await
             }
             synced => synced.map(drop),
         };
-        match result {
-            Err(refused) if !is_conversation_gone(&refused) => {
-                self.0.context.log_failure("sync a conversation", &refused);
-                let now_ms = self.0.context.now_ms();
-                let due_wall_ms = RETRY.due_by_age_ms(due.value.requested_wall_ms, now_ms);
-                writes.update(&due, &SyncTask { due_wall_ms, ..due.value.clone() })
-            }
-            _ => writes.require_unchanged(&due).delete::<SyncTask>(id),
-        };
+
         writes.use_reserve().may_wait();
-        self.0.context.store.commit(cell, writes).await.map(drop)
+        match result {
+            Err(refused) if !is_conversation_gone(&refused) => Err(refused),
+            _ => Ok(Next::Done),
+        }
     }
 }
 

@@ -96,9 +96,9 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, audit: Arc<dy
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     registry.workers.push(service.clone());
-    registry.timers.push(service.clone());
-    (registry.timers).push(Arc::new(worker::Sweeper(context.clone())));
+    registry.jobs.push(service.clone());
+    registry.jobs.push(Arc::new(worker::Sweeper(context.clone())));
     let reporter = procedures::Reporter::new(service.clone(), audit, &registry.metrics);
-    registry.timers.push(Arc::new(reporter));
+    registry.jobs.push(Arc::new(reporter));
     registry.serve(&v1::SCHEMA, &[procedures::declare, handlers::declare], service);
 }

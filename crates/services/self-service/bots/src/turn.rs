@@ -12,9 +12,8 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::BotActionRequest;
 use proto_internal::raft::v1::bot_action_request::Action;
-use records::Record;
 use requests::errors::{is_conversation_gone, is_transient, refusal};
-use service_kit::{DAY_MS, Entity, RetryPolicy, Stored, Timer, Transaction};
+use service_kit::{DAY_MS, Job, Next, RetryPolicy, Stored, Transaction};
 
 use crate::Service;
 use crate::model::{Dialogue, INPUT_BYTES_MAX, Query, Step, TURNS_MAX};
@@ -105,18 +104,18 @@ fn idle_at_ms(session: &Session) -> u64 {
 /// The timer is not outbound, because a pause must not strand customers. During one, the bots that
 /// depend on an outside service hand off.
 #[async_trait::async_trait]
-impl Timer for Service {
-    fn kind(&self) -> &'static str {
-        Wakeup::KIND
-    }
+impl Job for Service {
+    type Record = Wakeup;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RECHECK_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(RECHECK_MS);
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let wakeup = Stored::<Wakeup>::decode(due)?;
-        let id = &wakeup.value.conversation_id;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Wakeup>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Wakeup>, Refusal> {
+        let id = &due.value.conversation_id;
         let next_ms = match self.serve(cell, id).await {
             Ok(next_ms) => next_ms,
             Err(refusal) if is_conversation_gone(&refusal) => None,
@@ -128,13 +127,12 @@ impl Timer for Service {
             }
             Err(transient) => return Err(transient),
         };
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&wakeup);
-        match next_ms {
-            Some(due_wall_ms) => writes.put(&Wakeup { conversation_id: id.clone(), due_wall_ms }),
-            None => writes.delete::<Wakeup>(id).delete::<Session>(id),
+
+        let Some(due_wall_ms) = next_ms else {
+            writes.delete::<Session>(id);
+            return Ok(Next::Done);
         };
-        self.context.store.commit(cell, writes).await.map(drop)
+        Ok(Next::Again(Wakeup { conversation_id: id.clone(), due_wall_ms }))
     }
 }
 

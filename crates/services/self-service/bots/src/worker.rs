@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_api::v1::{ConversationState, ListConversationsRequest, Refusal};
-use records::{Key, Record};
+use records::Key;
 use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Redaction,
-    Scan, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+    DAY_MS, DataSubject, Entity as _, FeedEvent, Job, Next, Order, PersonalData, Redaction, Scan,
+    ServiceContext, Snapshot, Stored, Transaction, Worker,
 };
 
 use crate::Service;
@@ -144,29 +144,26 @@ impl Sweeper {
 }
 
 #[async_trait::async_trait]
-impl Timer for Sweeper {
-    fn kind(&self) -> &'static str {
-        Sweep::KIND
-    }
+impl Job for Sweeper {
+    type Record = Sweep;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(SWEEP_INTERVAL_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(SWEEP_INTERVAL_MS);
 
-    async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
-        let read = Stored::<Sweep>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Sweep>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Sweep>, Refusal> {
         let is_needed = self.sweep().await? || has_any_bot(&self.0);
         let now_ms = self.0.env.clock.now_ms();
-        let is_recent = now_ms < read.value.changed_wall_ms + SWEEP_INTERVAL_MS;
-        let interval_ms = if is_recent { EAGER_SWEEP_INTERVAL_MS } else { SWEEP_INTERVAL_MS };
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&read);
-        if is_needed || is_recent {
-            writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value });
-        } else {
-            writes.delete::<Sweep>(&read.value.id());
+        let is_recent = now_ms < due.value.changed_wall_ms + SWEEP_INTERVAL_MS;
+        if !is_needed && !is_recent {
+            return Ok(Next::Done);
         }
-        self.0.store.commit(CONTROL_GROUP, writes).await.map(drop)
+
+        let interval_ms = if is_recent { EAGER_SWEEP_INTERVAL_MS } else { SWEEP_INTERVAL_MS };
+        Ok(Next::Again(Sweep { due_wall_ms: now_ms + interval_ms, ..due.value }))
     }
 }
 

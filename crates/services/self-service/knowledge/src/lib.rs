@@ -69,7 +69,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     context.problems.add_source(&service);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(help::router(service));
-    (registry.timers).push(Arc::new(images::Sweeper(context.clone())));
+    registry.jobs.push(Arc::new(attachments::assets::Sweeper::<stored::Image>::new(context)));
 }
 
 const HANDLERS: &[service_kit::Declare<Arc<Service>>] = &[

@@ -13,15 +13,15 @@ use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::internal;
 use service_kit::testing::FixedStaff;
 use service_kit::{
-    ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget, HelpWidgets,
-    Knowledge as _, Models, Timer as _,
+    AnyJob as _, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget,
+    HelpWidgets, Knowledge as _, Models,
 };
 use service_testkit::{MemoryAssets, TestNode, deref_to_node, provide};
 use tower::ServiceExt as _;
 
 use crate::stored::{Image, Text};
 use crate::v1::{self, ArticleAction as Action, ArticleState};
-use crate::{Service, budget, help, images, model};
+use crate::{Service, budget, help, model};
 
 const STAFF: FixedStaff =
     FixedStaff(&[("mia", Role::Agent), ("noah", Role::Agent), ("sam", Role::Supervisor)]);
@@ -479,10 +479,11 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
     assert_eq!(fixture.page(&used).await.0, 200);
 
     let context = &fixture.service.context;
+    let sweeper = attachments::assets::Sweeper::<Image>::new(context);
     for _ in ["mark", "delete"] {
         let records = context.store.local_control().0;
         for due in Vec::from_iter(records.timers(Image::KIND)) {
-            images::Sweeper(context.clone()).fire(0, &due).await.unwrap();
+            sweeper.fire(&context.store, 0, &due).await.unwrap();
         }
     }
     assert_eq!(Vec::from_iter(fixture.images.stored.lock().values()), ["used"]);

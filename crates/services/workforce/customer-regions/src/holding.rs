@@ -6,9 +6,8 @@
 use std::sync::Arc;
 
 use proto_api::v1::{ConversationState, PostNoticeRequest, Refusal};
-use records::Record;
 use requests::errors::is_transient;
-use service_kit::{Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker};
+use service_kit::{FeedEvent, Job, Next, Snapshot, Stored, Transaction, Worker};
 
 use crate::stored::HoldingCheck;
 use crate::v1::RegionProfile;
@@ -96,26 +95,23 @@ impl Worker for Holding {
 }
 
 #[async_trait::async_trait]
-impl Timer for Holding {
-    fn kind(&self) -> &'static str {
-        HoldingCheck::KIND
-    }
+impl Job for Holding {
+    type Record = HoldingCheck;
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<HoldingCheck>::decode(due)?;
-        let mut writes = Transaction::default();
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<HoldingCheck>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<HoldingCheck>, Refusal> {
         let id = &due.value.conversation_id;
         match self.check(id).await {
-            Err(refused) if is_transient(&refused) => return Err(refused),
-            Ok(Some(delay_ms)) => {
-                let next = HoldingCheck {
-                    conversation_id: id.clone(),
-                    due_wall_ms: self.0.context.now_ms() + delay_ms.max(CHECK_INTERVAL_MS_MIN),
-                };
-                writes.update(&due, &next)
-            }
-            _ => writes.require_unchanged(&due).delete::<HoldingCheck>(id),
-        };
-        self.0.context.store.commit(cell, writes).await.map(drop)
+            Err(refused) if is_transient(&refused) => Err(refused),
+            Ok(Some(delay_ms)) => Ok(Next::Again(HoldingCheck {
+                conversation_id: id.clone(),
+                due_wall_ms: self.0.context.now_ms() + delay_ms.max(CHECK_INTERVAL_MS_MIN),
+            })),
+            _ => Ok(Next::Done),
+        }
     }
 }

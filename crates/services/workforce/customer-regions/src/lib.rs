@@ -51,8 +51,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     context.links.regions.set(&link);
     let holding = Arc::new(holding::Holding(service.clone()));
     registry.workers.push(holding.clone());
-    registry.timers.push(holding);
+    registry.jobs.push(holding);
     let refresh = Arc::new(patience::Refresh(service.clone()));
-    registry.timers.push(refresh);
+    registry.jobs.push(refresh);
     registry.serve(&v1::SCHEMA, &[profiles::declare, patience::declare], service);
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use records::Record;
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, HOUR_MS, Order, RetryPolicy, Scan, Stored, Timer,
+    CONTROL_GROUP, DAY_MS, Entity as _, HOUR_MS, Job, Next, Order, RetryPolicy, Scan, Stored,
     Transaction,
 };
 
@@ -80,32 +79,26 @@ async fn estimate_now(
 pub(crate) struct Refresh(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
-impl Timer for Refresh {
-    fn kind(&self) -> &'static str {
-        Estimates::KIND
+impl Job for Refresh {
+    type Record = Estimates;
+
+    const HORIZON_MS: Option<u64> = Some(REFRESH_INTERVAL_MS);
+
+    fn postpone(failed: &Estimates, now_ms: u64) -> Option<Estimates> {
+        Some(Estimates { due_wall_ms: RETRY.due_ms(1, now_ms), ..failed.clone() })
     }
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(REFRESH_INTERVAL_MS)
-    }
-
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let service = &self.0;
-        let due = Stored::<Estimates>::decode(due)?;
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Estimates>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Estimates>, Refusal> {
         let scan = Scan::prefix(Profile::KIND, Order::Id, "");
-        let profiles = service.context.store.scan::<Profile>(group, scan).await?;
-        let result = if profiles.items.is_empty() {
-            Ok(Estimates { due_wall_ms: 0, ..due.value.clone() })
-        } else {
-            estimate(service, Some(&due.value)).await
-        };
-        let postponed = Estimates {
-            due_wall_ms: RETRY.due_ms(1, service.context.now_ms()),
-            ..due.value.clone()
-        };
-        let mut writes = Transaction::default();
-        writes.update(&due, result.as_ref().unwrap_or(&postponed));
-        service.context.store.commit(group, writes).await?;
-        result.map(drop)
+        let profiles = self.0.context.store.scan::<Profile>(group, scan).await?;
+        if profiles.items.is_empty() {
+            return Ok(Next::Again(Estimates { due_wall_ms: 0, ..due.value.clone() }));
+        }
+        estimate(&self.0, Some(&due.value)).await.map(Next::Again)
     }
 }

@@ -125,7 +125,7 @@ fn install(
     context.links.export_tables.lock().extend(export_tables::TABLES);
     registry.workers.push(service.clone());
     let sender = subscriptions::Sender(service.clone());
-    registry.timers.push(Arc::new(sender));
+    registry.jobs.push(Arc::new(sender));
     let handlers = [reports::declare, subscriptions::declare, sample::declare];
     registry.serve(&v1::SCHEMA, &handlers, service.clone());
     service

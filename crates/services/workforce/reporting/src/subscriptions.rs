@@ -12,8 +12,9 @@ use records::Record;
 use requests::errors::{field_invalid, internal, is_permanent, not_found, permission_denied};
 use service_kit::endings::Ending;
 use service_kit::{
-    Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage,
-    Purpose, RetryPolicy, Scan, Stored, Timer, Transaction, is_unlimited, not_allowed, principal,
+    Address, CONTROL_GROUP, DAY_MS, Entity as _, Job, MINUTE_MS, Next, Order, OutboxMail,
+    OutboxMessage, Purpose, RetryPolicy, Scan, Stored, Transaction, is_unlimited, not_allowed,
+    principal,
 };
 
 use crate::calendar::Calendar;
@@ -329,43 +330,41 @@ async fn delete(
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
-/// The timer of the subscriptions.
+/// The job of the subscriptions.
 pub(crate) struct Sender(pub(crate) Arc<Reporting>);
 
 #[async_trait::async_trait]
-impl Timer for Sender {
-    fn kind(&self) -> &'static str {
-        Subscription::KIND
-    }
+impl Job for Sender {
+    type Record = Subscription;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(CHECK_INTERVAL_MS)
-    }
-
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const HORIZON_MS: Option<u64> = Some(CHECK_INTERVAL_MS);
+    const IS_OUTBOUND: bool = true;
 
     /// Runs one at a time, so that the reports of a morning do not wait for each other's scans.
-    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(_due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.next().is_none()
     }
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Subscription>::decode(due)?;
-        if due.value.due_wall_ms > self.0.context.now_ms() {
-            let mut next = due.value.clone();
-            let now_ms = self.0.context.now_ms();
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<Subscription>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Subscription>, Refusal> {
+        let mut next = due.value.clone();
+        writes.use_reserve();
+
+        // Only the daily check is due.
+        let now_ms = self.0.context.now_ms();
+        if next.due_wall_ms > now_ms {
             if next.period_end_wall_ms > now_ms {
                 next.schedule(now_ms)?;
             }
             next.check_wall_ms = now_ms + CHECK_INTERVAL_MS;
-            let mut writes = Transaction::default();
-            writes.update(&due, &next).use_reserve();
-            return self.0.context.store.commit(group, writes).await.map(drop);
+            return Ok(Next::Again(next));
         }
+
         let failure = self.0.send(&due.value).await.err();
-        let mut next = due.value.clone();
         let now_ms = self.0.context.now_ms();
         let is_recent = !RETRY.has_expired(next.period_end_wall_ms, now_ms);
         if failure.as_ref().is_some_and(|refusal| !is_permanent(refusal)) && is_recent {
@@ -376,8 +375,6 @@ impl Timer for Sender {
             next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
         }
         next.last_error = failure.map(|refusal| refusal.message).unwrap_or_default();
-        let mut writes = Transaction::default();
-        writes.update(&due, &next).use_reserve();
-        self.0.context.store.commit(group, writes).await.map(drop)
+        Ok(Next::Again(next))
     }
 }

@@ -36,7 +36,7 @@ service_kit::include_messages!("antiphon.wallboard", stored);
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [history]);
     registry.workers.push(Arc::new(sampler::SamplingScheduler));
-    registry.timers.push(Arc::new(sampler::Sampler(context.clone())));
+    registry.jobs.push(Arc::new(sampler::Sampler(context.clone())));
     let service = handlers::Service::new(context.clone());
     registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }

@@ -7,10 +7,9 @@ use std::cmp::Reverse;
 
 use futures::future::join;
 use proto_api::v1::Refusal;
-use records::Record;
 use service_kit::{
-    CONTROL_GROUP, Entity, FeedEvent, MINUTE_MS, ServiceContext, Snapshot, Stored, Timer,
-    Transaction, Worker, WorkerBacklog,
+    CONTROL_GROUP, FeedEvent, Job, MINUTE_MS, Next, ServiceContext, Snapshot, Stored, Transaction,
+    Worker, WorkerBacklog,
 };
 
 use crate::figures::{Measured, board, read_stats};
@@ -94,24 +93,30 @@ impl Sampler {
 }
 
 #[async_trait::async_trait]
-impl Timer for Sampler {
-    fn kind(&self) -> &'static str {
-        Sampling::KIND
-    }
+impl Job for Sampler {
+    type Record = Sampling;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(2 * SAMPLE_INTERVAL_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(2 * SAMPLE_INTERVAL_MS);
 
-    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Sampling>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Sampling>, Refusal> {
         // Sampling serves the whole cell, and is no part of the request that happened to start it.
-        self.0.env.tracer.in_trace(None, self.sample_and_reschedule(group, due)).await
+        // The commit would pass that trace on to every later sample, so it is outside the trace too.
+        self.0.env.tracer.in_trace(None, self.sample_and_reschedule(group, due)).await?;
+        Ok(Next::Written)
     }
 }
 
 impl Sampler {
-    async fn sample_and_reschedule(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Sampling>::decode(due)?;
+    async fn sample_and_reschedule(
+        &self,
+        group: u32,
+        due: &Stored<Sampling>,
+    ) -> Result<(), Refusal> {
         let now_ms = self.0.env.clock.now_ms();
         // A sample that fails is not retried, and leaves a gap in the trend.
         let sampled = self.sample(period_start(now_ms, SAMPLE_INTERVAL_MS)).await;
@@ -119,7 +124,7 @@ impl Sampler {
         let is_idle =
             now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty);
         let mut writes = Transaction::default();
-        writes.require_unchanged(&due).may_wait();
+        writes.require_unchanged(due).may_wait();
         if is_idle && !self.is_worker_behind(group).await? {
             writes.delete::<Sampling>(SINGLETON);
         } else {

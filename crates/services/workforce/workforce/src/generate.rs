@@ -10,8 +10,8 @@ use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{internal, is_transient, refusal};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, QueueNeed, Registry, RetryPolicy, Stored, Timer,
-    Transaction, not_allowed,
+    CONTROL_GROUP, DAY_MS, Job, Next, QueueNeed, Registry, RetryPolicy, Stored, Transaction,
+    not_allowed,
 };
 use shift_planner::{Plan, Problem, Training};
 use tokio::sync::Semaphore;
@@ -48,7 +48,7 @@ service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
 });
 
 pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
-    registry.timers.push(Arc::new(Generator {
+    registry.jobs.push(Arc::new(Generator {
         service: service.clone(),
         solver: Arc::new(Semaphore::new(1)),
     }));
@@ -212,40 +212,40 @@ impl Generator {
 }
 
 #[async_trait::async_trait]
-impl Timer for Generator {
-    fn kind(&self) -> &'static str {
-        GenerationJob::KIND
-    }
+impl Job for Generator {
+    type Record = GenerationJob;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
+    const HORIZON_MS: Option<u64> = Some(0);
 
     /// Runs one job at a time, so that a week is planned against the finished draft of another.
-    fn admits(&self, _: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(_: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.next().is_none()
     }
 
-    async fn fire(&self, _: u32, due: &Record) -> Result<(), Refusal> {
-        let job = Stored::<GenerationJob>::decode(due)?;
+    async fn run(
+        &self,
+        _group: u32,
+        due: &Stored<GenerationJob>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<GenerationJob>, Refusal> {
+        let job = &due.value;
         let finished = async {
-            let (writes, status) = self.generate(&job.value).await?;
-            self.finish(&job, writes, status).await
+            let (draft, status) = self.generate(job).await?;
+            self.finish(due, draft, status).await
         };
-        let is_recent =
-            || !RETRY.has_expired(job.value.requested_wall_ms, self.service.context.now_ms());
+        let is_recent = || !RETRY.has_expired(job.requested_wall_ms, self.service.context.now_ms());
         let error = match finished.await {
-            Ok(true) => return Ok(()),
+            Ok(true) => return Ok(Next::Written),
             Ok(false) => "the week was changed while it was being generated".to_owned(),
             Err(refused) if is_transient(&refused) && is_recent() => return Err(refused),
             Err(refused) => refused.message,
         };
+
         let status = ScheduleGeneration {
             state: State::Failed.into(),
             error,
             ..ScheduleGeneration::default()
         };
-        let failed = self.finish(&job, Transaction::default(), status);
-        failed.await.map(drop)
+        Ok(Next::Again(GenerationJob { status: Some(status), ..job.clone() }))
     }
 }

@@ -14,7 +14,7 @@ use service_kit::portable::{
 };
 use service_kit::testing::{MemoryChannels, WithoutAccount, admin_call};
 use service_kit::{
-    ChannelInfo, Channels, Entity as _, People, SealedValue, ServiceContext, StaffUser, Timer as _,
+    AnyJob as _, ChannelInfo, Channels, Entity as _, People, SealedValue, ServiceContext, StaffUser,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode};
 
@@ -116,7 +116,7 @@ pub(super) async fn fire(service: &Arc<Service>, import_id: &str) -> Option<Job>
     let key = Key::new(Job::KIND, import_id);
     let read = service.context.store.read_local(cell, move |records| Ok(records.0.get(&key)));
     let due = read.await.unwrap().filter(|record| record.due_at_ms != 0)?;
-    Puller(service.clone()).fire(cell, &due).await.unwrap();
+    Puller(service.clone()).fire(&service.context.store, cell, &due).await.unwrap();
     Some(service.job(import_id).await.unwrap().value)
 }
 

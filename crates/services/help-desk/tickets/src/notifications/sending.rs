@@ -12,8 +12,8 @@ use proto_api::v1::Refusal;
 use records::Record;
 use requests::errors::internal;
 use service_kit::{
-    Address, CONTROL_GROUP, Entity as _, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
-    RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Timer, Transaction, retry_on_conflict,
+    Address, CONTROL_GROUP, Entity as _, HOUR_MS, Job, MINUTE_MS, Next, OutboxMail, OutboxMessage,
+    RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Transaction, retry_on_conflict,
 };
 use ticket_records::digest::{self, AGE_MS_MAX, Recipient};
 use ticket_records::digest_texts::Summary;
@@ -26,25 +26,26 @@ const PUSH_KEY: &str = "push/key";
 /// The schedule of a push message that has reached no device.
 const PUSH_RETRY: RetryPolicy = RetryPolicy::growing(30_000, 10 * MINUTE_MS).with_attempts(6);
 
-/// The timer of [`UnsentNotification`].
+/// The job of [`UnsentNotification`].
 pub(crate) struct Collector(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for Collector {
-    fn kind(&self) -> &'static str {
-        UnsentNotification::KIND
-    }
+impl Job for Collector {
+    type Record = UnsentNotification;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(MINUTE_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(MINUTE_MS);
 
     /// One run handles many records, and two would conflict.
-    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+    fn admits(_due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.next().is_none()
     }
 
-    async fn fire(&self, cell: u32, _due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        _due: &Stored<UnsentNotification>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<UnsentNotification>, Refusal> {
         let context = &self.0.context;
         // A node that has just started may not know the users yet.
         context.routing_config()?;
@@ -53,42 +54,39 @@ impl Timer for Collector {
         let collected = context
             .store
             .read_local(cell, move |records| digest::collect(records, &control, &policy));
-        for writes in collected.await? {
-            if !writes.is_empty() && context.store.commit(cell, writes).await?.is_none() {
+        for batch in collected.await? {
+            if !batch.is_empty() && context.store.commit(cell, batch).await?.is_none() {
                 break;
             }
         }
-        Ok(())
+        Ok(Next::Written)
     }
 }
 
-/// The timer of [`Digest`].
+/// The job of [`Digest`].
 pub(crate) struct DigestSender(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for DigestSender {
-    fn kind(&self) -> &'static str {
-        Digest::KIND
-    }
+impl Job for DigestSender {
+    type Record = Digest;
 
-    fn is_outbound(&self) -> bool {
-        true
-    }
+    const IS_OUTBOUND: bool = true;
+    const HORIZON_MS: Option<u64> = Some(HOUR_MS);
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(HOUR_MS)
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Digest>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Digest>, Refusal> {
         let service = &*self.0;
         let store = &service.context.store;
         service.context.routing_config()?;
-        let due = Stored::<Digest>::decode(due)?;
         let policy = service.policy()?;
         let now_ms = policy.now_ms;
         let mut emptied = due.value.clone();
         emptied.remove(&due.value.notification_ids, now_ms);
-        let mut writes = Transaction::default();
+
         if let Some(recipient) =
             Recipient::find(&*service.staff, &store.local_control(), &due.value.user)?
         {
@@ -107,14 +105,16 @@ impl Timer for DigestSender {
                 if due.value.medium() == DigestMedium::Push {
                     let message = summary.push();
                     let outcomes = service.push(&recipient.profile, "", &message).await?;
-                    return service.record_push(cell, &due.value, &outcomes).await;
+                    service.record_push(cell, &due.value, &outcomes).await?;
+                    return Ok(Next::Written);
                 }
-                service.enqueue_digest(&mut writes, &recipient.email, &summary)?;
+                service.enqueue_digest(writes, &recipient.email, &summary)?;
                 emptied.sent_wall_ms = now_ms;
             }
         }
-        writes.update(&due, &emptied).use_reserve();
-        store.commit(cell, writes).await.map(drop)
+
+        writes.use_reserve();
+        Ok(Next::Again(emptied))
     }
 }
 

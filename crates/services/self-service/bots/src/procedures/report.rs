@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use ports::{AuditEvent, AuditLog};
 use proto_api::v1::Refusal;
-use records::Record;
-use service_kit::{Entity as _, Stored, Timer, Transaction};
+use service_kit::{Job, Next, Stored, Transaction};
 use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 
 use super::runs::TAKEOVER_MS;
@@ -113,21 +112,23 @@ impl Reporter {
 
 /// The timer is not outbound, because a run must also end during a pause. It then makes no call.
 #[async_trait::async_trait]
-impl Timer for Reporter {
-    fn kind(&self) -> &'static str {
-        Run::KIND
-    }
+impl Job for Reporter {
+    type Record = Run;
 
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(TAKEOVER_MS)
-    }
+    const HORIZON_MS: Option<u64> = Some(TAKEOVER_MS);
 
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let read = Stored::<Run>::decode(due)?;
-        let run = &read.value;
+    async fn run(
+        &self,
+        cell: u32,
+        due: &Stored<Run>,
+        _writes: &mut Transaction,
+    ) -> Result<Next<Run>, Refusal> {
+        let run = &due.value;
         if run.state() == RunState::Running {
-            return self.service.finish_run(cell, &run.run_id).await.map(drop);
+            self.service.finish_run(cell, &run.run_id).await?;
+            return Ok(Next::Written);
         }
+
         match self.add_to_timeline(run).await {
             // The note is given up, because the audit entry must not wait for a full store.
             Err(refused) if needs_fallback(&refused) => {
@@ -137,12 +138,13 @@ impl Timer for Reporter {
             added => added?,
         }
         self.audit.record(audit_event(cell, run)).await;
-        let mut writes = Transaction::default();
-        let reported = Run { due_wall_ms: 0, procedure: None, ..run.clone() };
-        writes.update(&read, &reported).use_reserve();
-        if self.service.context.store.commit(cell, writes).await?.is_some() {
+
+        // The metric counts a run once, so it follows the commit.
+        let mut reported = Transaction::default();
+        reported.update(due, &Run { due_wall_ms: 0, procedure: None, ..run.clone() }).use_reserve();
+        if self.service.context.store.commit(cell, reported).await?.is_some() {
             self.runs.with_label_values(&[run.state_name()]).inc();
         }
-        Ok(())
+        Ok(Next::Written)
     }
 }

@@ -16,8 +16,8 @@ use requests::methods::Handlers;
 use service_kit::redaction::Secrets;
 use service_kit::testing::{self, MemoryAuditLog, MemoryTickets};
 use service_kit::{
-    Address, CONTROL_GROUP, CustomerAccess, DataSubject, Dialogue, Dialogues, Entity as _,
-    OutboundPause, Redaction, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _,
+    Address, AnyJob as _, CONTROL_GROUP, CustomerAccess, DataSubject, Dialogue, Dialogues,
+    Entity as _, OutboundPause, Redaction, SecretPurpose, ServiceContext, TicketSummary, Tickets,
     Transaction, UnverifiedAccess,
 };
 use service_testkit::{
@@ -220,7 +220,8 @@ impl Fixture {
 
     /// Fires a run's timer on a node until it is no longer due.
     async fn fire(&self, node: Arc<Service>, run_id: &str) {
-        let timer = Reporter::new(node, self.audit.clone(), &Default::default());
+        let store = node.context.store.clone();
+        let reporter = Reporter::new(node, self.audit.clone(), &Default::default());
         loop {
             let records = self.service.context.store.replica(1).unwrap().records();
             let record = records.read(|records| records.get(&Key::new(Run::KIND, run_id)));
@@ -228,7 +229,7 @@ impl Fixture {
             if record.due_at_ms == 0 {
                 return;
             }
-            timer.fire(1, &record).await.unwrap();
+            reporter.fire(&store, 1, &record).await.unwrap();
         }
     }
 
