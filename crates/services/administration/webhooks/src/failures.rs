@@ -3,24 +3,24 @@
 //! A failed delivery is an event that another system lacks, and it stays until a person decides about
 //! it. So a single one is a problem.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use service_kit::{Entity as _, ProblemSource, Snapshot, Store};
+use service_kit::{Entity as _, ProblemSource, Snapshot, Store, Stored};
 
 use crate::metrics::FAILING;
-use crate::model::State;
+use crate::model::{State, loss_key};
 use crate::stored::{Delivery, Endpoint};
 
 /// The webhooks with failed deliveries in the groups that this node leads.
 pub(crate) struct FailureReport {
     store: Store,
-    /// The IDs of the webhooks, by group.
-    by_group: Mutex<BTreeMap<u32, Vec<String>>>,
+    /// For each group, the IDs of the webhooks, each with the number of its dropped deliveries.
+    by_group: Mutex<BTreeMap<u32, BTreeMap<String, u64>>>,
 }
 
 impl FailureReport {
@@ -34,25 +34,42 @@ impl FailureReport {
         let has_failures = |id: &String| {
             records.0.find(Delivery::KIND, &State::Failed.index_key(id)).next().is_some()
         };
+        let with_losses = |id: String| {
+            let index_key = loss_key(&id);
+            let counting = records.0.find(Delivery::KIND, &index_key);
+            let counting = counting.filter_map(|record| Stored::<Delivery>::decode(&record).ok());
+            let dropped: u64 = counting.map(|stored| stored.value.dropped_before).sum();
+            (id, dropped)
+        };
+
         let ids = endpoints.into_iter().map(|stored| stored.value.id);
-        let failing = Vec::from_iter(ids.filter(has_failures));
+        let failing = ids.filter(has_failures).map(with_losses).collect();
         self.by_group.lock().insert(group, failing);
     }
 
-    fn failing(&self) -> BTreeSet<String> {
+    fn failing(&self) -> BTreeMap<String, u64> {
         let led = self.store.led_groups();
         let mut by_group = self.by_group.lock();
         by_group.retain(|group, _| led.iter().any(|(led_group, _)| led_group == group));
-        by_group.values().flatten().cloned().collect()
+
+        let mut failing = BTreeMap::<String, u64>::new();
+        for (id, dropped) in by_group.values().flatten() {
+            *failing.entry(id.clone()).or_default() += dropped;
+        }
+        failing
     }
 }
 
 impl ProblemSource for FailureReport {
     fn problems(&self) -> Vec<String> {
-        let describe = |id| {
+        let describe = |(id, dropped): (String, u64)| {
+            let loss = match dropped {
+                0 => String::new(),
+                _ => format!(", and has lost its {dropped} oldest because the store lacks room"),
+            };
             format!(
-                "the webhook {id} has failed deliveries; repair its endpoint and run `antiphon \
-                 webhook replay {id}`, or run `antiphon webhook discard {id}`"
+                "the webhook {id} has failed deliveries{loss}; repair its endpoint and run \
+                 `antiphon webhook replay {id}`, or run `antiphon webhook discard {id}`"
             )
         };
         self.failing().into_iter().map(describe).collect()

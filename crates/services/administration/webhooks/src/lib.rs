@@ -12,6 +12,7 @@
 //! | `handlers`, `feed` | `WebhookService` and `EventService`. |
 //! | `worker`, `timers` | Creating, sending and cleaning up deliveries. |
 //! | `failures` | The problem and the metric for failed deliveries. |
+//! | `room` | Dropping the oldest failed deliveries before they crowd out other data. |
 //! | `sender` | Signed HTTP requests to the addresses that `outbound::address_guard` allows. |
 //!
 //! Invariant: a URL can contain a secret, so it is stored encrypted and appears in no log, error or
@@ -25,6 +26,7 @@ mod feed_test;
 mod handlers;
 mod metrics;
 mod model;
+mod room;
 mod sender;
 #[cfg(test)]
 mod service_test;
@@ -65,6 +67,10 @@ fn register_with(context: &ServiceContext, registry: &mut Registry, sender: Arc<
     let report = Arc::new(FailureReport::new(context.store.clone()));
     context.problems.add_source(&report);
     telemetry::metrics::register(&registry.metrics, &FailingGauge::new(report.clone()));
+
+    let making_room = room::run(context.clone(), metrics.clone());
+    let making_room = context.stop.clone().run_until_cancelled_owned(making_room);
+    context.env.edge.spawn("webhook room", making_room).detach();
 
     let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone(), report));
     registry.workers.push(dispatcher.clone());

@@ -19,8 +19,8 @@ const ATTEMPT_SECONDS: MetricDesc = MetricDesc {
 const OVERFLOWS: MetricDesc = MetricDesc {
     name: "antiphon_webhook_overflows_total",
     kind: MetricKind::Counter,
-    help: "Deliveries that did not fit in a webhook's backlog. Their outcome is `failed`, so they can \
-           be replayed.",
+    help: "Deliveries that did not fit in a webhook's backlog. `failed` ones can be replayed, and \
+           `dropped` ones are lost because the record store lacked room.",
     labels: &["outcome"],
 };
 pub(crate) const FAILING: MetricDesc = MetricDesc {
@@ -41,6 +41,7 @@ pub(crate) struct Metrics {
     pub(crate) failed: IntCounter,
     pub(crate) attempt_seconds: Histogram,
     pub(crate) overflowed: IntCounter,
+    pub(crate) dropped: IntCounter,
 }
 
 impl Metrics {
@@ -57,6 +58,7 @@ impl Metrics {
             failed: attempts.with_label_values(&["failed"]),
             attempt_seconds,
             overflowed: overflows.with_label_values(&["failed"]),
+            dropped: overflows.with_label_values(&["dropped"]),
         }
     }
 }

@@ -39,6 +39,11 @@ impl State {
     }
 }
 
+/// Returns the index key of an endpoint's failed deliveries that count dropped ones.
+pub(crate) fn loss_key(endpoint_id: &str) -> String {
+    format!("{endpoint_id}/loss")
+}
+
 service_kit::entity!(|endpoint| Endpoint {
     kind: "webhook",
     id: endpoint.id.clone(),
@@ -69,7 +74,10 @@ service_kit::entity!(|delivery| Delivery {
     kind: "webhook_delivery",
     reserved: true,
     id: format!("{}/{}", delivery.endpoint_id, delivery.event_id),
-    index_keys: vec![delivery.state().index_key(&delivery.endpoint_id)],
+    index_keys: {
+        let loss = (delivery.dropped_before > 0).then(|| loss_key(&delivery.endpoint_id));
+        [delivery.state().index_key(&delivery.endpoint_id)].into_iter().chain(loss).collect()
+    },
     due_at_ms: delivery.due_wall_ms,
 });
 
@@ -88,6 +96,7 @@ impl Delivery {
             due_wall_ms: now_ms.max(1),
             failed_wall_ms: 0,
             error: String::new(),
+            dropped_before: 0,
             ..self
         }
     }

@@ -1,8 +1,8 @@
 //! The worker that turns a group's events into deliveries.
 //!
-//! Invariant: an endpoint that is down never stalls the worker, and loses no event. When its backlog
-//! is full, new deliveries go to its failure list, which only the group's quota bounds. If the store
-//! itself is full, the events wait in the feed.
+//! Invariant: an endpoint that is down never stalls the worker, and loses no new event. When its
+//! backlog is full, new deliveries go to its failure list, which `room` bounds. If other data has
+//! filled the store, the events wait in the feed.
 //!
 //! After a stall, the worker would outrun any endpoint. It then waits for those that respond, as
 //! long as they keep up with the events.
