@@ -168,8 +168,9 @@ impl RestoredEndings {
 }
 
 impl Snapshot {
-    /// Returns true while a restored control group may still have credentials that have ended.
-    pub fn has_ended_credentials(&self) -> bool {
+    /// Returns true while a restored control group may still have credentials or articles that have
+    /// ended.
+    pub fn is_repeating_endings(&self) -> bool {
         self.0.usage_of(RestoredEndings::KIND).records > 0
             && self.0.get(&Key::new(RestoredEndings::KIND, &format!("{CONTROL_BATCH}0"))).is_some()
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use auth::v1::{
-    AddUserRequest, CreateApiKeyRequest, DisableUserRequest, ListUsersRequest,
-    ResetPasswordRequest, RevokeApiKeyRequest, SignInRequest, UpdateUserRequest,
+    AddUserRequest, CreateApiKeyRequest, DisableUserRequest, GetSignInPolicyRequest,
+    ListUsersRequest, ResetPasswordRequest, RevokeApiKeyRequest, SetSignInPolicyRequest,
+    SignInRequest, UpdateUserRequest,
 };
 use backup::v1::ResumeOutboundRequest;
 use client::Client;
@@ -114,6 +115,8 @@ async fn restore_gives_no_one_the_access_that_they_have_lost_since_the_backup() 
     admin.call(reset).await.unwrap();
     let (kind, value) = (BlockKind::Domain.into(), "spam.example".to_owned());
     admin.call(AddBlockRequest { kind, value, ..Default::default() }).await.unwrap();
+    let second_factor_roles = vec![Role::Agent.into()];
+    admin.call(SetSignInPolicyRequest { second_factor_roles, ..Default::default() }).await.unwrap();
 
     let (node, admin) = restore(&env, dev).await;
     assert!(!is_accepted(&admin, &revoked_key).await);
@@ -128,6 +131,8 @@ async fn restore_gives_no_one_the_access_that_they_have_lost_since_the_backup() 
     assert_eq!(demoted.role(), Role::Supervisor);
     let blocks = admin.call(ListBlocksRequest::default()).await.unwrap().blocks;
     assert_eq!(blocks[0].value, "spam.example");
+    let policy = admin.call(GetSignInPolicyRequest::default()).await.unwrap();
+    assert_eq!(policy.second_factor_roles, [i32::from(Role::Agent)]);
     node.kill().await;
 }
 

@@ -200,7 +200,7 @@ impl Auth {
     /// Returns the local replica, unless it is from a backup and may have credentials that have ended.
     fn credentials(&self) -> Result<Snapshot, Refusal> {
         let control = self.context.store.local_control();
-        if control.has_ended_credentials() {
+        if control.is_repeating_endings() {
             let message = "the restored cluster is still ending revoked credentials; retry shortly";
             return Err(refusal(ErrorReason::ClusterForming, message).retry(RETRY_QUORUM_MS));
         }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::require;
+use service_kit::endings::Ending;
+use service_kit::{CONTROL_GROUP, require};
 
 use crate::stored::{SignInPolicy, User};
 use crate::{Auth, v1};
@@ -58,7 +59,17 @@ async fn set(
     require(are_staff, "second_factor_roles", "may contain only agent, supervisor and admin")?;
     roles.retain(|role| given.contains(role));
     let policy = SignInPolicy { second_factor_roles: roles };
-    auth.context.store.set_settings(call, &request.request_id, &policy, request.revision).await?;
+
+    let store = &auth.context.store;
+    let rule = || async {
+        let former = store.settings::<SignInPolicy>(POLICY_ID).await?.value.second_factor_roles;
+        let mut writes = store.replace(&policy, request.revision).await?;
+        if policy.second_factor_roles.iter().any(|role| !former.contains(role)) {
+            writes.outlast_restores(&Ending::with(&policy, auth.context.now_ms()));
+        }
+        Ok((writes, ()))
+    };
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     let shown = auth.context.store.read_back(get(auth)).await?;
     Ok(v1::SetSignInPolicyResponse {
         second_factor_roles: shown.second_factor_roles,

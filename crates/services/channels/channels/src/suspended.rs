@@ -12,6 +12,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{is_transient, not_found, permission_denied};
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
+use service_kit::endings::Ending;
 use service_kit::{
     CONTROL_GROUP, Entity as _, Headroom, Merged, Order, Scan, Stored, Transaction, merged_page,
     not_allowed, principal, scan_below, truncate,
@@ -524,6 +525,9 @@ async fn delete(
         let body = visible(service, &request.id, call).await?;
         let mut writes = Transaction::default();
         remove(writes.require_unchanged(&body), &request.id);
+        let now_ms = service.context.now_ms();
+        writes.outlast_restores(&Ending::without::<SuspendedMessage>(&request.id, now_ms));
+        writes.outlast_restores(&Ending::without::<SuspendedBody>(&request.id, now_ms));
         Ok((writes, v1::DeleteSuspendedMessageResponse {}))
     };
     service.context.store.write(call, cell, &request.request_id, rule).await

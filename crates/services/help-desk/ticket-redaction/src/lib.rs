@@ -25,6 +25,7 @@ use std::sync::Arc;
 use service_kit::{Registry, ServiceContext};
 
 pub use job::{await_completion, has_hidden_tickets};
+pub use restored::of_edit as ending_of_edit;
 
 /// Adds the timer of `RedactionJob` to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {

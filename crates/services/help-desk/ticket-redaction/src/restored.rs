@@ -1,11 +1,11 @@
-//! Repeats the redactions and the deletions of notes that followed a restored backup.
+//! Repeats the redactions, and the edits and deletions of notes, that followed a restored backup.
 //!
 //! Each entry that a job changes gets an [`Ending`]. A restored cluster reads the secrets from its own
 //! copy of the entry, and runs a new job with them.
 //!
 //! Invariant: an ending has only the positions of a secret. Even a hash would give a card number away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prost::Message as _;
@@ -86,6 +86,54 @@ pub(crate) fn of_deletion(job: &RedactionJob, note: &EntryRecord) -> Ending {
     to_ending(job, &RedactedEntry { is_deleted: true, ..name_entry(job, note) })
 }
 
+/// Returns the ending of a note's edit, unless the `text` that replaces it still has all of its words.
+pub fn of_edit(job: &RedactionJob, note: &EntryRecord, text: &str) -> Option<Ending> {
+    let former = note.entry();
+    let kept = BTreeSet::from_iter(text.split_whitespace());
+    let mut offsets = Vec::new();
+    let mut start = 0;
+    for piece in former.text.split_inclusive(char::is_whitespace) {
+        let word = piece.trim_end();
+        if !word.is_empty() && !kept.contains(word) {
+            offsets.extend([start as u64, (start + word.len()) as u64]);
+        }
+        start += piece.len();
+    }
+
+    // The last span that fits covers all further ones.
+    let end = *offsets.last()?;
+    offsets.truncate(2 * SPANS_MAX);
+    *offsets.last_mut()? = end;
+    let edited = RedactedEntry {
+        offsets,
+        text_bytes: former.text.len() as u64,
+        edited_wall_ms: former.edited_wall_ms,
+        is_edited: true,
+        ..name_entry(job, note)
+    };
+    Some(to_ending(job, &edited))
+}
+
+/// Returns a restored note's text without the words that an edit has removed, or `None` if the note
+/// already has that edit.
+fn without_removed_words(edited: &RedactedEntry, note: &TicketEntry) -> Option<String> {
+    if note.deleted || note.edited_wall_ms > edited.edited_wall_ms {
+        return None;
+    }
+    // In another version of the text, the words can be anywhere.
+    if (note.text.len() as u64, note.edited_wall_ms) != (edited.text_bytes, edited.edited_wall_ms) {
+        return Some(MARK.to_owned());
+    }
+
+    let mut text = String::new();
+    let mut copied = 0;
+    for span in edited.offsets.chunks_exact(2) {
+        text.extend([note.text.get(copied..span[0] as usize).unwrap_or_default(), MARK]);
+        copied = span[1] as usize;
+    }
+    Some(text + note.text.get(copied..).unwrap_or_default())
+}
+
 /// Returns the secrets that a restored entry still has. `body` is its HTML.
 fn secrets_in(redacted: &RedactedEntry, entry: &TicketEntry, body: &str) -> Vec<String> {
     if redacted.offsets.is_empty() || entry.redactions > redacted.redactions {
@@ -119,10 +167,12 @@ impl Repeater for Redactor {
             by_job.entry((ending.wall_ms, redacted.job_id.clone())).or_default().push(redacted);
         }
 
-        for entries in by_job.values() {
+        for ((wall_ms, _), entries) in &by_job {
             self.until_idle().await?;
             match entries.as_slice() {
-                [note] if note.is_deleted => Box::pin(self.delete_again(note)).await?,
+                [note] if note.is_deleted || note.is_edited => {
+                    Box::pin(self.change_note_again(note, *wall_ms)).await?;
+                }
                 _ => Box::pin(self.redact_again(entries)).await?,
             }
         }
@@ -178,18 +228,28 @@ impl Redactor {
         Ok(())
     }
 
-    async fn delete_again(&self, deleted: &RedactedEntry) -> Result<(), Refusal> {
-        let found = self.find(deleted).await?;
+    /// Repeats the deletion or the edit of a note, which was made at `wall_ms`.
+    async fn change_note_again(
+        &self,
+        changed: &RedactedEntry,
+        wall_ms: u64,
+    ) -> Result<(), Refusal> {
+        let found = self.find(changed).await?;
         let Some(Found { cell, ticket, content }) = found else {
             return Ok(());
         };
-        if content.value.entry().deleted {
+        let entry = content.value.entry();
+        let text = if changed.is_edited { without_removed_words(changed, entry) } else { None };
+        if entry.deleted || (changed.is_edited && text.is_none()) {
             return Ok(());
         }
 
         let mut note = content.value.clone();
         let job_id = self.0.env.random.uuid();
-        let job = request::replace_note(&job_id, &mut note, None, self.0.now_ms());
+        // The result lacks what an edit has added. Its earlier time keeps the next change from taking
+        // it for the version in which that change has measured its offsets.
+        let edited_ms = if changed.is_edited { wall_ms.saturating_sub(1) } else { self.0.now_ms() };
+        let job = request::replace_note(&job_id, &mut note, text.as_deref(), edited_ms);
         let mut record = ticket.value.clone();
         record.ticket.get_or_insert_default().redactions += 1;
         let mut writes = Transaction::default();
@@ -246,7 +306,7 @@ impl Redactor {
                 && entry.conversation_id == redacted.conversation_id
                 && entry.conversation_sequence == redacted.conversation_sequence
                 && entry.number == redacted.number
-                && (fields::is_note(entry) || !redacted.is_deleted)
+                && (fields::is_note(entry) || !(redacted.is_deleted || redacted.is_edited))
         }))
     }
 }
@@ -273,6 +333,20 @@ mod tests {
         let body = "<p>Für <b>4111</b> 1111 1111 1234</p><a href=\"tel:4111111111111234\">Call</a>";
         let secrets = secrets_in(&redacted(&content, body), content.entry(), body);
         assert_eq!(secrets, [CARD, "4111111111111234"]);
+    }
+
+    #[test]
+    fn restored_note_loses_the_words_that_an_edit_has_removed() {
+        let note = EntryRecord::comment("Für Joe:\nPIN 9021 and 77", false);
+        let job = RedactionJob::default();
+        assert_eq!(of_edit(&job, &note, "Für Joe: PIN 9021 and 77, he says 77"), None);
+
+        let value = of_edit(&job, &note, "Für Joe: PIN unknown and 77").unwrap().value.unwrap();
+        let edited = RedactedEntry::decode(value.as_slice()).unwrap();
+        let restored = |entry: &TicketEntry| without_removed_words(&edited, entry);
+        assert_eq!(restored(note.entry()).unwrap(), "Für Joe:\nPIN ███ and 77");
+        assert_eq!(restored(EntryRecord::comment("PIN 9021", false).entry()).unwrap(), MARK);
+        assert_eq!(restored(&TicketEntry { edited_wall_ms: 1, ..note.entry().clone() }), None);
     }
 
     #[test]

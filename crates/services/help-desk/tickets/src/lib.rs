@@ -257,6 +257,7 @@ pub fn register(
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let source: Arc<dyn SearchSource> = service.clone();
     links.search_sources.lock().push(Arc::downgrade(&source));
+    service.context.repeats_endings(notifications::profiles::REMOVED_DEVICE, &service);
     inbox::register(&service, registry);
     ticket_integration::register(&service.context, registry);
     ticket_redaction::register(&service.context, registry);

@@ -4,7 +4,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use service_kit::principal;
-use ticket_redaction::{await_completion, has_hidden_tickets, request};
+use ticket_redaction::{await_completion, ending_of_edit, has_hidden_tickets, request};
 
 use crate::edit::{Actor, Edit};
 use crate::v1::{self, EntryKind, NotificationKind};
@@ -91,6 +91,9 @@ async fn change_note(
         edit.notify(NotificationKind::Mention, &mentions);
         let (mut writes, _) = service.finish(edit)?;
         writes.update(&read, &note).create(&job).audit_detail("entry", sequence.to_string());
+        if let Some(ending) = text.and_then(|text| ending_of_edit(&job, &read.value, text)) {
+            writes.outlast_restores(&ending);
+        }
         Ok((writes, ()))
     };
     service.context.store.write(call, cell, request_id, rule).await

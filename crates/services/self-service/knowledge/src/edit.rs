@@ -16,6 +16,7 @@ use service_kit::{
 };
 
 use crate::model::{self, DRAFT, Edit, text_id};
+use crate::restored::Withdrawal;
 use crate::stored::{Article, Publication, Text, Votes};
 use crate::v1::{self, ArticleAction as Action};
 use crate::{Service, images};
@@ -94,9 +95,6 @@ impl Service {
             )?;
             writes_between(&before, &after, &mut writes);
             announce(&events, &after.article, &caller.label(), &mut writes);
-            if request.action() == Action::Unpublish {
-                writes.use_reserve();
-            }
             Ok((writes, Some(self.summary_of(&after)?)))
         };
         let article = self.write_article(call, &request.request_id, rule).await?;
@@ -136,12 +134,9 @@ impl Service {
         let rule = || async {
             let mut writes = Transaction::default();
             let article = (self.begin(id, request.revision, &mut writes).await?).article;
-            writes.delete::<Article>(id).delete::<Votes>(id);
-            for version in article.versions.iter().map(|version| version.number).chain([DRAFT]) {
-                writes.delete::<Text>(&text_id(id, version));
-            }
+            remove(&article, &mut writes);
+            writes.outlast_restores(&Withdrawal::Deleted.ending(id, self.context.now_ms()));
             if article.published_version > 0 {
-                writes.put(&Publication {});
                 announce(&["article.unpublished"], &article, &caller, &mut writes);
             }
             Ok((writes, v1::DeleteArticleResponse {}))
@@ -153,7 +148,7 @@ impl Service {
     }
 
     /// Reads an article that must have this revision, and makes `writes` depend on it.
-    async fn begin(
+    pub(crate) async fn begin(
         &self,
         id: &str,
         revision: u64,
@@ -229,6 +224,18 @@ impl Service {
     }
 }
 
+/// Adds the writes that delete an article.
+pub(crate) fn remove(article: &Article, writes: &mut Transaction) {
+    let id = &article.id;
+    writes.delete::<Article>(id).delete::<Votes>(id);
+    for version in article.versions.iter().map(|version| version.number).chain([DRAFT]) {
+        writes.delete::<Text>(&text_id(id, version));
+    }
+    if article.published_version > 0 {
+        writes.put(&Publication {});
+    }
+}
+
 /// Adds the writes that turn `before` into `after`.
 pub(crate) fn writes_between(before: &Edit, after: &Edit, writes: &mut Transaction) {
     let id = &after.article.id;
@@ -245,6 +252,10 @@ pub(crate) fn writes_between(before: &Edit, after: &Edit, writes: &mut Transacti
             writes.put(published);
         }
     }
+    if let Some(withdrawal) = Withdrawal::between(before, after) {
+        writes.outlast_restores(&withdrawal.ending(id, after.article.updated_wall_ms));
+    }
+
     let versions = before.article.versions.iter();
     for dropped in versions.filter(|version| !after.article.versions.contains(version)) {
         writes.delete::<Text>(&text_id(id, dropped.number));

@@ -25,6 +25,7 @@ mod question;
 mod quotas;
 mod ranking;
 mod read;
+mod restored;
 mod search;
 mod semantic;
 #[cfg(test)]
@@ -67,6 +68,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let personal_data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
     context.problems.add_source(&service);
+    context.repeats_endings(restored::KIND, &service);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(help::router(service));
     registry.jobs.push(Arc::new(attachments::assets::Sweeper::<stored::Image>::new(context)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::not_found;
+use requests::errors::{forming, not_found};
 use requests::limits::PageLimits;
 use requests::network::client_network;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored};
@@ -32,6 +32,11 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 /// Returns the text that readers see, if the article is published.
 pub(crate) fn published(records: &Snapshot, id: &str) -> Result<Option<Stored<Text>>, Refusal> {
+    // A restored backup may have an article that was withdrawn later.
+    if records.is_repeating_endings() {
+        return Err(forming("the restored knowledge base"));
+    }
+
     let article = records.get::<Article>(id)?.map(|found| found.value);
     let Some(article) = article.filter(|article| article.published_version > 0) else {
         return Ok(None);
