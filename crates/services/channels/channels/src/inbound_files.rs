@@ -96,7 +96,7 @@ pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
     format!("The file {name} was not accepted: {reason}")
 }
 
-fn delay_remark(name: &str) -> String {
+pub(crate) fn delay_remark(name: &str) -> String {
     format!("The file {} is delayed and will follow.", shown_name(name))
 }
 

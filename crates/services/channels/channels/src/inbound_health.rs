@@ -49,7 +49,7 @@ impl Waiting {
 }
 
 impl Service {
-    fn led_cells(&self) -> Vec<(u32, Snapshot)> {
+    pub(crate) fn led_cells(&self) -> Vec<(u32, Snapshot)> {
         let mut led = self.context.store.led_groups();
         led.retain(|(group, _)| *group != CONTROL_GROUP);
         led
@@ -209,7 +209,8 @@ impl ProblemSource for Service {
             let error = self.local_inbound_error(account)?;
             Some(format!("channel {account}: {error}"))
         };
-        accounts.iter().filter_map(problem).chain(self.outages()).collect()
+        let files = self.suspended_files_problem.lock().clone();
+        accounts.iter().filter_map(problem).chain(self.outages()).chain(files).collect()
     }
 
     fn quotas(&self) -> Vec<Quota> {

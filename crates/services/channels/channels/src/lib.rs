@@ -112,6 +112,7 @@ mod settings;
 mod staff_mail;
 mod staff_mailbox;
 mod suspended;
+mod suspended_files;
 mod suspended_room;
 mod tasks;
 mod templates;
@@ -173,6 +174,10 @@ pub fn register(
     registry.jobs.push(Arc::new(held::HeldJob(service.clone())));
     registry.jobs.push(Arc::new(held::ChunkJob(service.clone())));
     context.problems.add_source(&service);
+
+    let fetching = suspended_files::run(service.clone());
+    let fetching = context.stop.clone().run_until_cancelled_owned(fetching);
+    context.env.edge.spawn("suspended files", fetching).detach();
 
     let stop = context.stop.clone();
     let task = async move { stop.run_until_cancelled(tasks::supervise(service)).await };

@@ -407,6 +407,9 @@ service_kit::entity!(|body| SuspendedBody {
         let entry = body.entry();
         let mut keys = sender_keys(&identity(&entry.account, &entry.sender));
         keys.extend(body.size_key());
+        if !body.remote_files.is_empty() && body.release_wall_ms == 0 {
+            keys.push(crate::suspended_files::INDEX_KEY.to_owned());
+        }
         keys
     },
     due_at_ms: body.release_wall_ms,

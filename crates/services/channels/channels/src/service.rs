@@ -42,6 +42,8 @@ pub(crate) struct Service {
     pub(crate) locals: Mutex<BTreeMap<String, Arc<Local>>>,
     /// What this node last counted as a leader, by cell and account.
     pub(crate) waiting: Mutex<BTreeMap<u32, BTreeMap<String, Waiting>>>,
+    /// Set while suspended messages have files for which there is no room.
+    pub(crate) suspended_files_problem: Mutex<Option<String>>,
 }
 
 /// What this node keeps in memory for one account.
@@ -96,6 +98,7 @@ impl Service {
             metrics,
             locals: Mutex::default(),
             waiting: Mutex::default(),
+            suspended_files_problem: Mutex::default(),
         }
     }
 

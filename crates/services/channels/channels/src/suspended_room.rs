@@ -61,7 +61,10 @@ impl Service {
 
     /// Returns true if a further suspended message of an account can be kept with all its content.
     pub(crate) async fn has_room_for_content(&self, account: &str) -> Result<bool, Refusal> {
-        let cell = self.account_cell(account)?;
+        self.cell_has_room_for_content(self.account_cell(account)?).await
+    }
+
+    pub(crate) async fn cell_has_room_for_content(&self, cell: u32) -> Result<bool, Refusal> {
         let bytes_max = self.suspended_quota_bytes(cell) / 2;
         let has_room = move |records: &Snapshot| {
             Ok(used_bytes(records) < bytes_max && file_bytes(records) < FILE_BYTES_MAX)
