@@ -73,7 +73,7 @@ async fn bulk_deletion_needs_a_confirmation_that_has_the_count(
 
     for line in ["retention set --tickets 30", "api SetRetentionSettings settings.ticket_days=30"] {
         let refused = node.run(line, "").await?;
-        refused.ensure_stderr("Tickets created before then: 0")?;
+        refused.ensure_stderr("tickets older than 30 days (records: 0)")?;
         refused.ensure_stderr("NOT_CONFIRMED")?;
     }
     Ok(())

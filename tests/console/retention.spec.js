@@ -16,6 +16,7 @@ test("an admin confirms a shorter period, but not a longer one", async ({ page, 
   await expectAccessible(page, "retention");
   await press(page, "Save");
   await expect(dialog).toContainText("Tickets and transcripts (older than 730 days)");
+  await expect(dialog).toContainText("Records to delete now (Tickets and transcripts): 0.");
   expect(await ticketDays()).toBe(0);
   await press(dialog, "Save and delete");
   await expect(dialog).toBeHidden();

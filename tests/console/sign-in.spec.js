@@ -111,3 +111,23 @@ test("signing out removes this browser from the devices that get push messages",
   await expect(page.getByLabel("User name")).toBeVisible();
   expect(removed).toEqual(["this-browser"]);
 });
+
+test("a sign-out is repeated until the cluster has revoked the token", async ({ page, cluster, team }) => {
+  await signIn(page, cluster.url, team.agent, "/settings/preferences");
+  const { token } = await page.evaluate(() => JSON.parse(localStorage.getItem("antiphon.session")));
+  let attempts = 0;
+  await page.route("**/SignOut", (route) => {
+    attempts++;
+    return route.abort();
+  });
+  await page.getByRole("button", { name: /^Account of/ }).click();
+  await page.getByRole("menuitem", { name: "Sign out" }).click();
+  await expect(page.getByRole("heading", { name: "Signing out" })).toBeVisible();
+  await expectAccessible(page, "signing-out");
+  expect(await page.evaluate(() => JSON.stringify([localStorage, sessionStorage]))).not.toContain(token);
+  await expect.poll(() => attempts, { timeout: 15_000 }).toBeGreaterThan(6);
+
+  await page.unroute("**/SignOut");
+  await expect(page.getByLabel("User name")).toBeVisible();
+  await expect(apiClient(cluster.url, token)("AuthService/GetIdentity", {})).rejects.toThrow();
+});

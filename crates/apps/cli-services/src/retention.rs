@@ -9,10 +9,6 @@ use cli_core::error::{CliError, Exit};
 use cli_core::table::format_number;
 use cli_core::{OutputFormat, json};
 use client::Client;
-use platform::WallClock;
-use platform::real::SystemClock;
-use tickets::v1::SearchTicketsRequest;
-use time_units::DAY_MS;
 
 use crate::command::{Command, command, group, with_args};
 use crate::deletion::{self, Question};
@@ -57,7 +53,7 @@ fn periods(settings: &mut api::RetentionSettings) -> [(&'static str, &mut u32); 
 struct ShowArgs {}
 
 async fn show(conn: &CliConnection, _: ShowArgs) -> Result<(), CliError> {
-    let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
+    let current = conn.client.call(api::GetRetentionSettingsRequest::default()).await?;
     if conn.output == OutputFormat::Json {
         return json::print("GetRetentionSettingsResponse", &current);
     }
@@ -105,7 +101,7 @@ struct SetArgs {
 }
 
 async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
-    let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
+    let current = conn.client.call(api::GetRetentionSettingsRequest::default()).await?;
     let mut settings = current.settings.unwrap_or_default();
     let given = [args.tickets, args.profiles, args.files, args.reports, args.audit];
     for ((_, period), days) in periods(&mut settings).into_iter().zip(given) {
@@ -123,34 +119,30 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
 
 /// Asks about the periods that are shorter in `wanted` than in the cluster.
 pub(crate) async fn shortened(client: &Client, mut wanted: api::RetentionSettings) -> Question {
-    let current = client.call(api::GetRetentionSettingsRequest {}).await?;
-    let mut current = current.settings.unwrap_or_default();
+    let response = client.call(api::GetRetentionSettingsRequest { proposed: Some(wanted) }).await?;
+    let mut current = response.settings.unwrap_or_default();
+    let changes = periods(&mut wanted).into_iter().zip(periods(&mut current));
+
     let mut parts = Vec::new();
-    for ((name, days), (_, before)) in periods(&mut wanted).into_iter().zip(periods(&mut current)) {
+    for (index, ((name, days), (_, before))) in changes.enumerate() {
         if is_shorter(*days, *before) {
             let name = match name {
                 "reports" => "reports, reviews, training, incidents and schedules",
                 name => name,
             };
-            parts.push(format!("{name} older than {days} days"));
+            // A node of an earlier release counts nothing.
+            let count = response.expired.as_ref().map(|expired| describe_count(expired, index));
+            parts.push(format!("{name} older than {days} days{}", count.unwrap_or_default()));
         }
     }
-    if parts.is_empty() {
-        return Ok(None);
-    }
+    Ok((!parts.is_empty()).then(|| format!("Permanently delete {}?", parts.join(", "))))
+}
 
-    let mut question = format!("Permanently delete {}?", parts.join(", "));
-    if is_shorter(wanted.ticket_days, current.ticket_days) {
-        // A ticket's period starts when it is resolved, so some of these will stay.
-        let now_ms = SystemClock.now_ms();
-        let before_wall_ms = now_ms.saturating_sub(u64::from(wanted.ticket_days) * DAY_MS).max(1);
-        let search = SearchTicketsRequest { before_wall_ms, page_size: 1, ..Default::default() };
-        let found = client.call(search).await?;
-        let bound = if found.missing_cells.is_empty() { "" } else { "at least " };
-        question +=
-            &format!(" Tickets created before then: {bound}{}.", format_number(found.count));
-    }
-    Ok(Some(question))
+/// Describes the records that the period at `index` of [`periods`] would delete.
+fn describe_count(expired: &api::ExpiredRecords, index: usize) -> String {
+    let counts = [expired.tickets, expired.profiles, expired.files, expired.reports, expired.audit];
+    let bound = if expired.missing_cells.is_empty() { "" } else { "at least " };
+    format!(" (records: {bound}{})", format_number(counts[index]))
 }
 
 #[cfg(test)]

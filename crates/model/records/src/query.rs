@@ -203,6 +203,12 @@ impl Records {
         self.records_in(key(range.start)..key(range.end))
     }
 
+    /// Returns the number of the records of [`Self::expiring`], without reading them.
+    pub fn count_expiring(&self, kind: &str, range: Range<u64>) -> usize {
+        let key = |expiry: u64| Section::Expiries.key(kind, &expiry.to_be_bytes());
+        self.rows.range(key(range.start)..key(range.end), false).count()
+    }
+
     /// Returns the retained events after the sequence number `after`, in order.
     pub fn events_after(&self, after: u64) -> impl Iterator<Item = Arc<FeedEvent>> + use<'_> {
         let start = layout::event_key(after.saturating_add(1).max(self.feed.first()));

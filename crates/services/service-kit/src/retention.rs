@@ -7,7 +7,7 @@ use futures::future::join_all;
 use ports::RecordReplica;
 use proto_api::v1::Refusal;
 use records::{Precondition, Record};
-use requests::retention::Retention;
+use requests::retention::{DataClass, Retention};
 use tokio::time::{sleep, timeout};
 
 use crate::deletion_log::DeletionLog;
@@ -35,6 +35,30 @@ impl Settings for Retention {
 crate::record_kind!(Retention);
 
 impl ServiceContext {
+    /// Counts the records of a class that `periods` would delete now, in a group's local replica.
+    ///
+    /// # Errors
+    /// Fails if the records cannot be read.
+    pub async fn count_expired(
+        &self,
+        group: u32,
+        periods: &Retention,
+        class: DataClass,
+    ) -> Result<u64, Refusal> {
+        let (context, periods) = (self.clone(), periods.clone());
+        let count = move |records: &Snapshot| {
+            let mut count = 0;
+            for kind in records.0.kinds() {
+                let ended = periods.expired(context.now_ms(), context.former_days(kind));
+                for range in ended.into_iter().filter(|range| class.owns(range.start)) {
+                    count += records.0.count_expiring(kind, range) as u64;
+                }
+            }
+            Ok(count)
+        };
+        self.store.read_local(group, count).await
+    }
+
     /// Checks that figures from `start_wall_ms` on can be computed, because none of their history has
     /// been deleted.
     ///

@@ -10,11 +10,12 @@ import { movedPath } from "./navigation.js";
 import { preferredLanguages } from "./preferences.js";
 import { navigate, route } from "./router.js";
 import { SCREENS } from "./screens.js";
-import { hasRole, principal, restoreSession } from "./session.js";
+import { hasRole, principal, restoreSession, signingOut } from "./session.js";
 import { Shell } from "./shell.js";
-import { SignInPage, isSignInLink } from "./sign-in.js";
+import { SignInPage, SigningOutPage, isSignInLink } from "./sign-in.js";
 
 function App() {
+  if (signingOut.value) return html`<${SigningOutPage} />`;
   return principal.value ? html`<${Shell} />` : html`<${SignInPage} />`;
 }
 

@@ -13,12 +13,16 @@ import { leaveFor } from "./router.js";
 /** @typedef {{token: string, principal?: api.Principal}} Session */
 
 const NONE = /** @type {Session} */ ({ token: "" });
+/** How long a sign-out may take before the page says that it is waiting. */
+const SIGN_OUT_NOTICE_MS = 1_000;
 const RANKS = /** @type {readonly string[]} */ (LISTS["auth.STAFF_ROLES"]);
 
 /** The signed-in user, or undefined. */
 export const principal = signal(/** @type {api.Principal | undefined} */ (undefined));
 /** True while the user must sign in again. The screen stays as it is, and calls wait. */
 export const expired = signal(false);
+/** True while a sign-out waits for the cluster to revoke the token. */
+export const signingOut = signal(false);
 /** Work to do before the token is revoked, such as ending the agent's session. @type {Set<() => Promise<unknown>>} */
 export const beforeSignOut = new Set();
 
@@ -69,14 +73,26 @@ export async function signOut() {
   renewal?.resolve(false);
   await Promise.allSettled([...beforeSignOut].map((finish) => finish()));
   signOuts.postMessage(connection.token);
-  await connection.call("AuthService/SignOut", { requestId: newId() }, { patienceMs: 3_000 }).catch(() => {});
+
+  // The browser forgets the token first, so that the next person cannot continue with it.
   if (load("session", NONE).principal?.name === principal.peek()?.name) save("session", undefined);
+  forgetTabSession();
+
+  // Only a lasting refusal, such as of a token that has already ended, stops the retries.
+  const notice = setTimeout(() => (signingOut.value = true), SIGN_OUT_NOTICE_MS);
+  const options = { patienceMs: Infinity, keepalive: true };
+  await connection.call("AuthService/SignOut", { requestId: newId() }, options).catch(() => {});
+  clearTimeout(notice);
   await leave();
 }
 
-async function leave() {
-  // Without a session of its own, this tab would continue with another tab's.
+/** Without a session of its own, this tab would continue with another tab's. */
+function forgetTabSession() {
   save("session", NONE, "sessionStorage");
+}
+
+async function leave() {
+  forgetTabSession();
   leaveFor(`${await liveOrigin()}/sign-in`);
 }
 

@@ -156,6 +156,16 @@ export function SignInPage() {
   </main>`;
 }
 
+/** Hides the user's screen while the cluster has not yet revoked their token. */
+export function SigningOutPage() {
+  return html`<main class="sign-in">
+    <div class="card" role="status">
+      <h1>${t("signingOut")}</h1>
+      <p class="soft">${t("signingOutText")}</p>
+    </div>
+  </main>`;
+}
+
 /** Asks for the password again over the current screen, which keeps its state. */
 export function ExpiredDialog() {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));

@@ -9,7 +9,6 @@ import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
-import { DAY_MS } from "../lib/dates.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
@@ -18,14 +17,14 @@ import { t } from "./messages.js";
 
 const PURGE_POLL_MS = 5000;
 
-/** Returns each period's field in the API, its name, and when it starts. */
+/** Returns each period's field in the API, the field that counts its expired records, its name, and when it starts. */
 function classes() {
   return [
-    { key: "ticketDays", title: t("retainTickets"), text: t("retainTicketsText") },
-    { key: "profileDays", title: t("retainProfiles"), text: t("retainProfilesText") },
-    { key: "fileDays", title: t("retainFiles"), text: t("retainFilesText") },
-    { key: "reportDays", title: t("retainReports"), text: t("retainReportsText") },
-    { key: "auditDays", title: t("audit"), text: t("retainAuditText") },
+    { key: "ticketDays", counted: "tickets", title: t("retainTickets"), text: t("retainTicketsText") },
+    { key: "profileDays", counted: "profiles", title: t("retainProfiles"), text: t("retainProfilesText") },
+    { key: "fileDays", counted: "files", title: t("retainFiles"), text: t("retainFilesText") },
+    { key: "reportDays", counted: "reports", title: t("retainReports"), text: t("retainReportsText") },
+    { key: "auditDays", counted: "audit", title: t("audit"), text: t("retainAuditText") },
   ];
 }
 
@@ -75,9 +74,9 @@ function RetentionForm({ initial }) {
     stored.periods,
     groups.flatMap(({ fields }) => fields),
   );
+  const draftDays = () => Object.fromEntries(classes().map(({ key }) => [key, daysOf(draft.values, key)]));
   async function save() {
-    const days = Object.fromEntries(classes().map(({ key }) => [key, daysOf(draft.values, key)]));
-    const settings = { ...days, purgeHours: draft.values.purge?.hours };
+    const settings = { ...draftDays(), purgeHours: draft.values.purge?.hours };
     const request = { requestId: newId(), settings, revision: stored.revision };
     try {
       await connection.call("RetentionService/SetRetentionSettings", request);
@@ -95,13 +94,12 @@ function RetentionForm({ initial }) {
       ({ key }) => (daysOf(draft.values, key) || Infinity) < (daysOf(stored.periods, key) || Infinity),
     );
     if (shortened.length === 0) return save();
+    const { expired } = await connection.call("RetentionService/GetRetentionSettings", { proposed: draftDays() });
     const list = shortened.map(({ key, title }) => t("olderThan", { title, count: daysOf(draft.values, key) }));
     const texts = [t("shortenText", { list: list.join(", ") })];
-    if (shortened.some(({ key }) => key === "ticketDays")) {
-      const beforeWallMs = Math.max(1, Date.now() - daysOf(draft.values, "ticketDays") * DAY_MS);
-      const { count } = await connection.call("TicketService/SearchTickets", { beforeWallMs, pageSize: 1 });
-      texts.push(t("shortenTickets", { count: Number(count) }));
-    }
+    for (const { counted, title } of shortened)
+      texts.push(t("shortenRecords", { title, count: Number(Object(expired)[counted] ?? 0) }));
+    if (expired?.missingCells?.length) texts.push(t("shortenPartial"));
     confirmAction(t("shortenTitle"), texts.join(" "), t("shortenSubmit"), save);
   }
   return html`<${PageForm} groups=${groups} draft=${draft} submitLabel=${common("save")} onSubmit=${submit} />`;

@@ -18,7 +18,9 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::CONTROL_GROUP;
-use service_kit::{DataClass, Registry, Retention, ServiceContext, Store, Stored, check_revision};
+use service_kit::{
+    DataClass, Registry, Retention, ServiceContext, Store, Stored, check_revision, group_name,
+};
 
 pub use model::{is_purging, lacks_space_to_purge};
 pub use node::NodeStorage;
@@ -28,7 +30,7 @@ pub use space::PurgeSpace;
 service_kit::include_messages!("antiphon.retention");
 
 service_kit::declare_handlers!(|service: &Service, request, call| {
-    v1::GetRetentionSettingsRequest => get(&service.context.store).await,
+    v1::GetRetentionSettingsRequest => preview(&service.context, request).await,
     v1::SetRetentionSettingsRequest => set(&service.context, request, call).await,
     v1::StartPurgeRequest => service.start_purge(request, call).await,
     v1::GetPurgeStatusRequest => service.status().await,
@@ -58,7 +60,48 @@ async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal>
         audit_days: value.audit_days,
         purge_hours: value.purge_deadline_hours(),
     });
-    Ok(v1::GetRetentionSettingsResponse { settings, revision })
+    Ok(v1::GetRetentionSettingsResponse { settings, revision, expired: None })
+}
+
+/// Returns the settings, with what the request's proposed ones would delete.
+async fn preview(
+    context: &ServiceContext,
+    request: &v1::GetRetentionSettingsRequest,
+) -> Result<v1::GetRetentionSettingsResponse, Refusal> {
+    let store = &context.store;
+    let response = get(store).await?;
+    let Some(proposed) = &request.proposed else {
+        return Ok(response);
+    };
+    let before = store.settings::<Retention>(Retention::ID).await?.value;
+    let periods = periods_of(proposed).replacing(&before, context.now_ms());
+
+    let mut expired = v1::ExpiredRecords::default();
+    for group in store.groups() {
+        if store.replica(group).is_none() {
+            expired.missing_cells.push(group_name(group));
+            continue;
+        }
+        let count = |class| context.count_expired(group, &periods, class);
+        expired.tickets += count(DataClass::Tickets).await?;
+        expired.profiles += count(DataClass::Profiles).await?;
+        expired.files += count(DataClass::Files).await?;
+        expired.reports += count(DataClass::Reports).await? + count(DataClass::Operations).await?;
+        expired.audit += count(DataClass::Audit).await?;
+    }
+    Ok(v1::GetRetentionSettingsResponse { expired: Some(expired), ..response })
+}
+
+fn periods_of(given: &v1::RetentionSettings) -> Retention {
+    Retention {
+        ticket_days: given.ticket_days,
+        profile_days: given.profile_days,
+        file_days: given.file_days,
+        report_days: given.report_days,
+        audit_days: given.audit_days,
+        purge_hours: given.purge_hours,
+        ..Retention::default()
+    }
 }
 
 async fn set(
@@ -67,15 +110,7 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetRetentionSettingsResponse, Refusal> {
     let store = &context.store;
-    let periods = request.settings.as_ref().map_or_else(Retention::default, |given| Retention {
-        ticket_days: given.ticket_days,
-        profile_days: given.profile_days,
-        file_days: given.file_days,
-        report_days: given.report_days,
-        audit_days: given.audit_days,
-        purge_hours: given.purge_hours,
-        ..Retention::default()
-    });
+    let periods = request.settings.as_ref().map_or_else(Retention::default, periods_of);
     let rule = || async {
         let before = store.settings::<Retention>(Retention::ID).await?;
         check_revision(Retention::RECORD_KIND, before.revision, request.revision)?;
@@ -141,5 +176,42 @@ mod tests {
         };
         set(&context, &request, &testing::admin_call(&request)).await.unwrap();
         assert_eq!(get(store).await.unwrap().settings, request.settings);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn preview_counts_what_each_proposed_period_would_delete() {
+        let (context, memory) =
+            testing::context(platform::memory::env(1), config::Config::default());
+        let classes = DataClass::ALL.into_iter().chain([DataClass::Operations]);
+        let mut puts = Vec::new();
+        for class in classes {
+            for age_days in [3, 10] {
+                let key = records::Key::new("sample", &format!("{class:?}/{age_days}"));
+                let expires_at_ms = class.expiry(context.now_ms() - age_days * service_kit::DAY_MS);
+                puts.push(records::Record {
+                    expires_at_ms,
+                    ..records::Record::new(key, Vec::new())
+                });
+            }
+        }
+        memory.groups[1].apply(&records::Txn { puts, quota_bytes: u64::MAX, ..Default::default() });
+
+        let proposed = Some(v1::RetentionSettings {
+            ticket_days: 30,
+            profile_days: 1,
+            file_days: 5,
+            report_days: 1,
+            audit_days: 5,
+            purge_hours: 0,
+        });
+        let response = preview(&context, &v1::GetRetentionSettingsRequest { proposed }).await;
+        let expected = v1::ExpiredRecords {
+            profiles: 2,
+            files: 1,
+            reports: 4,
+            audit: 1,
+            ..Default::default()
+        };
+        assert_eq!(response.unwrap().expired, Some(expected));
     }
 }
