@@ -25,7 +25,7 @@ use control_plane::observations::PeerObservations;
 use control_plane::reconcile::{Reconciler, ReconcilerState};
 use control_plane::sites::SiteMonitor;
 use control_plane::watcher::{self, AdvertisedAddresses};
-use control_plane::{AcceptedLosses, BootstrapSpec, Proposer};
+use control_plane::{BootstrapSpec, Proposer};
 use control_state::{
     CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, RoutingConfigWatch,
     control_machine,
@@ -192,7 +192,6 @@ struct NodeServices {
     connected_edges: ConnectedEdges,
     cells: CellHost,
     proposer: Proposer,
-    accepted_losses: AcceptedLosses,
     streams: StreamRegistry,
     node_status: Arc<NodeStatus>,
     node_admin: LocalNodeAdmin,
@@ -276,10 +275,8 @@ fn services(
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
     let site_uses = service_kit::SiteUses::default();
-    let accepted_losses = AcceptedLosses::default();
     let queue_tickets = control_plane::QueueTicketsSlot::default();
     let handler = ControlHandler {
-        accepted_losses: accepted_losses.clone(),
         proposer: proposer.clone(),
         cells: cells.clone(),
         forwarder: forwarder.clone(),
@@ -322,7 +319,6 @@ fn services(
         connected_edges,
         cells,
         proposer,
-        accepted_losses,
         streams,
         node_status,
         node_admin,
@@ -769,19 +765,9 @@ pub(crate) async fn build_node(
         live: deps.live,
         address_service: features.addresses,
     });
-    let NodeServices {
-        proposer, accepted_losses, control_sync, scoped_client, node_status, ..
-    } = inner;
+    let NodeServices { proposer, control_sync, scoped_client, node_status, .. } = inner;
     spawn_readiness(&running, &node_status, control_sync, scoped_client);
-    spawn_tasks(
-        config,
-        &running,
-        control,
-        clients.aggregator,
-        proposer,
-        accepted_losses,
-        &advertised,
-    );
+    spawn_tasks(config, &running, control, clients.aggregator, proposer, &advertised);
     Ok(running)
 }
 
@@ -792,7 +778,6 @@ fn spawn_tasks(
     control: ControlPlane,
     aggregator: Arc<StatusAggregator>,
     proposer: Proposer,
-    accepted_losses: AcceptedLosses,
     advertised: &AdvertisedAddresses,
 ) {
     let env = &running.services.env;
@@ -802,7 +787,6 @@ fn spawn_tasks(
     let services = running.services.clone();
     let reconciler = Reconciler {
         handover: Box::new(move |name| Box::pin(crate::leaving::handover(services.clone(), name))),
-        accepted_losses,
         env: env.clone(),
         group: control.group.clone(),
         proposer,

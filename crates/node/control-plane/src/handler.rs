@@ -45,8 +45,6 @@ pub struct ControlHandler {
     pub forwarder: forward::Forwarder,
     /// Finds the services' settings that keep a site from being retired.
     pub site_uses: crate::SiteUses,
-    /// Tells the reconciler whose files an operator has given up.
-    pub accepted_losses: crate::AcceptedLosses,
     /// Knows the tickets of a queue that is being removed.
     pub queue_tickets: crate::QueueTicketsSlot,
 }

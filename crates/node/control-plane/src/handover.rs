@@ -1,13 +1,11 @@
 //! Decides how long the removal of a leaving node waits for its data outside Raft.
 //!
-//! Invariant: no timer gives up an only copy. An operator must accept its loss. Only the leader that
-//! received that request knows of it, so a change of the leader can only extend the wait.
+//! Invariant: no timer gives up an only copy. An operator must accept its loss.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use records::{Key, Record, Records, Txn};
 use tokio::time::Instant;
 use types::ids::NodeId;
 
@@ -28,18 +26,17 @@ pub enum Handover {
     Dispensable,
 }
 
-/// The leaving nodes whose only copies an operator has given up. Clones share them.
-#[derive(Clone, Default)]
-pub struct AcceptedLosses(Arc<Mutex<BTreeSet<NodeId>>>);
+/// Returns the key of the empty record which says that an operator has given up a node's only copies.
+///
+/// A field of the removal's command would need a finalized upgrade, which a lost node prevents.
+fn accepted_loss(node: NodeId) -> Key {
+    Key::new("accepted_loss", &node.0.to_string())
+}
 
-impl AcceptedLosses {
-    pub(crate) fn add(&self, node: NodeId) {
-        self.0.lock().insert(node);
-    }
-
-    fn contains(&self, node: NodeId) -> bool {
-        self.0.lock().contains(&node)
-    }
+/// Returns the transaction that gives up a leaving node's only copies, even while the store is full.
+pub(crate) fn accept_loss(node: NodeId) -> Txn {
+    let puts = vec![Record::new(accepted_loss(node), Vec::new())];
+    Txn { puts, quota_bytes: u64::MAX, uses_reserve: true, ..Txn::default() }
 }
 
 /// When each leaving node last told the current leader that it is not done.
@@ -51,13 +48,14 @@ impl Handovers {
     pub(crate) fn update(
         &mut self,
         nodes: &[(NodeId, Handover)],
-        accepted_losses: &AcceptedLosses,
+        control: &Records,
         now: Instant,
     ) -> BTreeSet<NodeId> {
         self.0.retain(|_, answered| now - *answered < RESTART_PATIENCE);
 
         let mut awaited = BTreeSet::new();
         for &(id, handover) in nodes {
+            let is_given_up = control.get(&accepted_loss(id)).is_some();
             let must_wait = match handover {
                 Handover::Done => {
                     self.0.remove(&id);
@@ -67,9 +65,9 @@ impl Handovers {
                     self.0.insert(id, now);
                     true
                 }
-                Handover::Stranded => !accepted_losses.contains(id),
+                Handover::Stranded => !is_given_up,
                 // A node that is restarting knows better than the records what it has.
-                Handover::Dispensable => self.0.contains_key(&id) && !accepted_losses.contains(id),
+                Handover::Dispensable => self.0.contains_key(&id) && !is_given_up,
             };
             awaited.extend(must_wait.then_some(id));
         }
@@ -82,7 +80,7 @@ mod tests {
     use super::*;
 
     fn waits(leader: &mut Handovers, handover: Handover, now: Instant) -> bool {
-        !leader.update(&[(NodeId(1), handover)], &AcceptedLosses::default(), now).is_empty()
+        !leader.update(&[(NodeId(1), handover)], &Records::default(), now).is_empty()
     }
 
     #[test]
@@ -95,8 +93,8 @@ mod tests {
 
     #[test]
     fn accepted_loss_gives_up_only_that_node_and_only_while_it_is_unreachable() {
-        let accepted = AcceptedLosses::default();
-        accepted.add(NodeId(1));
+        let mut accepted = Records::default();
+        accepted.apply(&accept_loss(NodeId(1)), records::Time::default()).unwrap();
         let awaited = |handover| {
             let nodes = [(NodeId(1), handover), (NodeId(2), handover)];
             Vec::from_iter(Handovers::default().update(&nodes, &accepted, Instant::now()))

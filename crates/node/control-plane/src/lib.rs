@@ -38,7 +38,7 @@ pub mod testing;
 
 pub use bootstrap_spec::BootstrapSpec;
 pub use convert::node_view;
-pub use handover::{AcceptedLosses, Handover};
+pub use handover::Handover;
 pub use propose::Proposer;
 pub use removed_queues::QueueTicketsSlot;
 pub use retire::{SiteUses, retirement_obstacles};

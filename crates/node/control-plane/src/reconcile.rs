@@ -33,7 +33,7 @@ use types::ids::{
 };
 use types::version::NEWEST_VERSION;
 
-use super::handover::{AcceptedLosses, Handover, Handovers};
+use super::handover::{Handover, Handovers};
 use super::step::{self, ControlObservation, NewCell, ReconcileAction};
 use super::{Proposer, convert};
 use crate::BootstrapSpec;
@@ -73,8 +73,6 @@ pub struct Reconciler {
     pub cells: CellHost,
     /// Asks a leaving node about its data outside Raft.
     pub handover: HandoverCheck,
-    /// The leaving nodes that are not awaited while they are unreachable.
-    pub accepted_losses: AcceptedLosses,
     /// This node's cluster, ID, name and site.
     pub identity: NodeIdentity,
     /// The addresses that this node registers when it bootstraps the cluster.
@@ -227,7 +225,7 @@ impl Reconciler {
         for (id, node) in state.member_nodes().filter(|(_, node)| !node.is_active()) {
             leaving.push((id, (self.handover)(node.name.to_string()).await));
         }
-        self.memo.handovers.update(&leaving, &self.accepted_losses, Instant::now())
+        self.memo.handovers.update(&leaving, &self.proposer.state().records(), Instant::now())
     }
 
     /// Asks the cells to release idle agents that belong in another cell, and returns the released

@@ -5,6 +5,7 @@
 //! modules move the voters.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use control_state::CONTROL_NAME;
 use proto_api::v1::{
@@ -18,6 +19,7 @@ use types::ids::{NodeId, RequestId, StaffId};
 
 use super::convert;
 use super::handler::{ControlHandler, author_or_default};
+use super::handover::accept_loss;
 
 impl ControlHandler {
     pub(super) async fn remove_node(
@@ -41,7 +43,7 @@ impl ControlHandler {
         });
         self.submit(command).await?;
         if request.accept_data_loss {
-            self.accepted_losses.add(node);
+            self.submit(ControlCommand::Txn(Arc::new(accept_loss(node)))).await?;
         }
 
         let after = self.proposer.state().latest();
