@@ -37,7 +37,7 @@ impl Edit {
     ) -> Self {
         let mut writes = Transaction::default();
         writes.require_unchanged(&found);
-        Self::new(service, found.value, writes, caller)
+        Self::new(service, found.value.with_present_sites(&service.context), writes, caller)
     }
 
     /// Starts a new incident with the next number.

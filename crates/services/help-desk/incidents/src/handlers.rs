@@ -76,7 +76,7 @@ impl Service {
         let id = model::record_id(number);
         let found = with_leader_timeout(store.get::<IncidentRecord>(CONTROL_GROUP, &id)).await;
         let found = found.or_else(|_| store.local_control().get(&id))?;
-        Ok(found.ok_or_else(|| model::missing(number))?.value)
+        Ok(found.ok_or_else(|| model::missing(number))?.value.with_present_sites(&self.context))
     }
 }
 
@@ -324,7 +324,8 @@ async fn list(
     scan.limit = PAGE.size(request.page_size) as u32;
     scan.cursor.clone_from(&request.page_token);
     let page = service.scan_control::<IncidentRecord>(scan).await?;
-    let incidents = page.items.into_iter().map(|stored| stored.value.into_api()).collect();
+    let records = page.items.into_iter().map(|stored| stored.value);
+    let incidents = records.map(|it| it.with_present_sites(&service.context).into_api()).collect();
     Ok(v1::ListIncidentsResponse { incidents, next_page_token: page.next_cursor })
 }
 

@@ -58,14 +58,17 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     service_kit::use_links!(registry, context.links, [channels, customers]);
     context.names_sites::<stored::IncidentRecord>(
         |incident, rename| {
-            let scope = incident.details.iter_mut().flat_map(|details| &mut details.scope);
-            rename.apply(scope.flat_map(|scope| &mut scope.sites));
+            // Years of resolved incidents would not fit in the rename's transaction. They get the
+            // present IDs when they are read.
+            if incident.state() != v1::IncidentState::Resolved {
+                rename.apply(incident.sites_mut());
+            }
         },
         |incident, site| {
             // The incident about the site's own outage ends when its last node is removed.
             let ends = incident.source.as_ref().is_some_and(|source| source.site == site);
             let id = model::public_id(incident.number);
-            (!ends && incident.state() != v1::IncidentState::Resolved)
+            (!ends)
                 .then(|| format!("incident {id} covers the site: change its scope, or resolve it"))
         },
     );

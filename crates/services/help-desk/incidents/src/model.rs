@@ -2,7 +2,9 @@
 
 use proto_api::v1::Refusal;
 use requests::errors::{field_invalid, not_found};
-use service_kit::{CONTROL_GROUP, DataClass, Entity, Order, Scan, Store, Stored, account_config};
+use service_kit::{
+    CONTROL_GROUP, DataClass, Entity, Order, Scan, ServiceContext, Store, Stored, account_config,
+};
 use types::routing_config::RoutingConfig;
 
 use crate::stored::{Counter, EntryRecord, IncidentRecord, ScriptRecord, Source};
@@ -129,6 +131,21 @@ impl IncidentRecord {
     pub(crate) fn scope(&self) -> Option<&IncidentScope> {
         let scope = self.details.as_ref()?.scope.as_ref();
         scope.filter(|scope| !scope.is_everything())
+    }
+
+    pub(crate) fn sites_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let scope = self.details.iter_mut().flat_map(|details| &mut details.scope);
+        scope.flat_map(|scope| &mut scope.sites)
+    }
+
+    /// Replaces the IDs of sites that were renamed after the incident was resolved.
+    pub(crate) fn with_present_sites(mut self, context: &ServiceContext) -> Self {
+        if let Some(config) = context.cluster.routing_config() {
+            for site in self.sites_mut() {
+                *site = config.current_site(site).to_owned();
+            }
+        }
+        self
     }
 
     pub(crate) fn severity(&self) -> v1::Severity {
