@@ -6,13 +6,11 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::{Refusal, Role};
+use service_kit::not_allowed;
 use service_kit::portable::Item;
 
 use crate::Service;
 use crate::accounts::NewQueue;
-
-/// The member of a new queue in a cluster that has no admin yet. No user can have this name.
-const NO_MEMBER: &str = "system:import";
 
 impl Service {
     /// Moves each thread that has a department to that department's queue, and adds missing queues.
@@ -46,7 +44,10 @@ impl Service {
             }
         }
         if admins.is_empty() {
-            admins.push(NO_MEMBER.to_owned());
+            return Err(not_allowed(
+                "the departments become private queues of the admins, and this cluster has none; \
+                 add one with `antiphon user add NAME --role admin`, and import again",
+            ));
         }
 
         let new_queue = |id| NewQueue { id, private_to: Some(admins.clone()) };
