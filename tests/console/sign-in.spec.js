@@ -1,5 +1,6 @@
 // Signing in and out, roles, and the languages of the shell.
 
+import { apiClient } from "./support/cluster.js";
 import { PASSWORD, expect, expectAccessible, signIn, test, totp } from "./support/fixtures.js";
 
 test("an agent signs in, sees only their own screens, and signs out @gate", async ({

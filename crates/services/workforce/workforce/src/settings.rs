@@ -10,7 +10,7 @@ use service_kit::{CONTROL_GROUP, is_unlimited};
 use shift_planner::{MAX_SHIFT_STARTS, Rules, Template};
 
 use crate::setup::{Setup, require_unlimited};
-use crate::stored::SettingsRecord;
+use crate::stored::{FormerNight, SettingsRecord};
 use crate::v1::{self, ScheduleSettings, ShiftBreak, ShiftTemplate, WorkingTimeRules};
 use crate::{Workforce, planning};
 
@@ -24,7 +24,7 @@ impl service_kit::Settings for SettingsRecord {
     }
 
     fn defaults() -> Self {
-        Self { settings: Some(defaults()) }
+        Self { settings: Some(defaults()), former_nights: Vec::new() }
     }
 }
 
@@ -40,6 +40,31 @@ impl Workforce {
     pub(crate) async fn settings(&self) -> Result<(ScheduleSettings, u64), Refusal> {
         let read = self.context.store.settings::<SettingsRecord>(SETTINGS_ID).await?;
         Ok((read.value.settings.unwrap_or_default(), read.revision))
+    }
+
+    /// Returns the night hours of all times, oldest first. The present ones have no end.
+    pub(crate) async fn nights(&self) -> Result<Vec<FormerNight>, Refusal> {
+        let record = self.context.store.settings::<SettingsRecord>(SETTINGS_ID).await?.value;
+        let present = record.night_until(u64::MAX);
+        Ok(record.former_nights.into_iter().chain([present]).collect())
+    }
+}
+
+impl SettingsRecord {
+    fn night_until(&self, until_wall_ms: u64) -> FormerNight {
+        let rules = self.settings.as_ref().and_then(|settings| settings.rules).unwrap_or_default();
+        let (start_hour, end_hour) = (rules.night_start_hour, rules.night_end_hour);
+        FormerNight { start_hour, end_hour, until_wall_ms }
+    }
+
+    /// Returns the record with new settings, which remembers night hours that they change.
+    fn replaced_by(self, settings: ScheduleSettings, now_ms: u64) -> Self {
+        let former = self.night_until(now_ms);
+        let mut record = Self { settings: Some(settings), ..self };
+        if record.night_until(now_ms) != former {
+            record.former_nights.push(former);
+        }
+        record
     }
 }
 
@@ -150,7 +175,8 @@ async fn set(
     check(settings)?;
     let store = &service.context.store;
     let rule = || async {
-        let record = SettingsRecord { settings: Some(settings.clone()) };
+        let before = store.settings::<SettingsRecord>(SETTINGS_ID).await?.value;
+        let record = before.replaced_by(settings.clone(), service.context.now_ms());
         let mut writes = store.replace(&record, request.revision).await?;
         let old = service.setup().await?;
         let new = Setup { settings: settings.clone(), ..old.clone() };

@@ -21,7 +21,7 @@ use crate::Workforce;
 use crate::model::{instant, parse_date};
 use crate::published::shifts_by_agent;
 use crate::setup::{Setup, describe, site_zone};
-use crate::stored::AgentWeek;
+use crate::stored::{AgentWeek, FormerNight};
 use crate::v1::{self, PayrollHours, ScheduledShift, ShiftActivityKind};
 
 const DAYS_MAX: i32 = 31;
@@ -57,11 +57,20 @@ impl PayPeriod {
         instant(midnight.saturating_add(SignedDuration::from_mins(minute.into())), zone)
     }
 
-    /// Returns the nights that overlap the period, given their local start and end in minutes.
-    fn nights(self, start: u32, end: u32, zone: &TimeZone) -> Periods {
-        let night =
-            |day| self.at(day, start, zone)..self.at(day + i32::from(end < start), end, zone);
-        (-1..self.days).map(night).collect()
+    /// Returns the nights that overlap the period, each part by the hours that applied at its time.
+    fn nights(self, history: &[FormerNight], zone: &TimeZone) -> Periods {
+        let mut nights = Vec::new();
+        let mut since_ms = 0;
+        for hours in history {
+            let (start, end) = (hours.start_hour * 60, hours.end_hour * 60);
+            for day in -1..self.days {
+                let start_ms = self.at(day, start, zone);
+                let end_ms = self.at(day + i32::from(end < start), end, zone);
+                nights.push(start_ms.max(since_ms)..end_ms.min(hours.until_wall_ms));
+            }
+            since_ms = hours.until_wall_ms;
+        }
+        nights.into_iter().collect()
     }
 }
 
@@ -179,6 +188,7 @@ async fn export(
     let wall_ms = start_ms - DAY_MS..period.at(period.days + 1, 0, &TimeZone::UTC);
     service.require_shifts_from(wall_ms.start)?;
     let weeks = service.published_weeks(&wall_ms, None).await?;
+    let night_hours = service.nights().await?;
     let history = service.context.links.history.get()?;
     let history = history.statuses(None, wall_ms).await?;
 
@@ -188,11 +198,10 @@ async fn export(
     });
 
     let published = shifts_by_agent(&weeks);
-    let rules = setup.rules();
     let rows = agents.filter_map(|agent| {
         let zone = TimeZoneDatabase::bundled().get(&agent.time_zone).unwrap_or(TimeZone::UTC);
         let counted = Periods::from(period.at(0, 0, &zone)..period.at(period.days, 0, &zone));
-        let nights = period.nights(rules.night_start_hour * 60, rules.night_end_hour * 60, &zone);
+        let nights = period.nights(&night_hours, &zone);
         let shifts = published.get(&agent.id).map_or(&[][..], Vec::as_slice);
         let work = shifts.iter().filter(|shift| !shift.reserve);
         let work = Periods::from_iter(work.map(ScheduledShift::wall_ms)).within(&counted);
