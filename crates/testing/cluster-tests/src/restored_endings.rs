@@ -9,7 +9,10 @@ use auth::v1::{
 };
 use backup::v1::ResumeOutboundRequest;
 use client::Client;
-use client::api::{ErrorReason, GetStatusRequest, Role, WhisperRequest};
+use client::api::{
+    ApplyRoutingConfigRequest, ErrorReason, GetRoutingConfigRequest, GetStatusRequest, Role,
+    WhisperRequest,
+};
 use knowledge::v1::{
     ArticleAction, ArticleContent, ChangeArticleRequest, DeleteArticleRequest, ListArticlesRequest,
     SaveArticleRequest,
@@ -20,7 +23,7 @@ use server::dev::{DevCluster, DevOptions};
 use tickets::v1::{
     AddBlockRequest, AddPushDeviceRequest, BlockKind, DeleteNoteRequest, EditNoteRequest,
     GetNotificationSettingsRequest, GetTicketRequest, GetTicketResponse, ListBlocksRequest,
-    RedactEntryRequest, RemovePushDeviceRequest,
+    RedactEntryRequest, RemovePushDeviceRequest, TicketChanges, UpdateTicketRequest,
 };
 use tokio::time::sleep;
 
@@ -265,5 +268,46 @@ async fn restore_republishes_no_withdrawn_article_and_revives_no_push_device() {
     let ada = admin.with_token(&admin.call(sign_in).await.unwrap().token).unwrap();
     let devices = ada.call(GetNotificationSettingsRequest {}).await.unwrap().devices;
     assert_eq!(Vec::from_iter(devices.into_iter().map(|device| device.name)), ["kept"]);
+    node.kill().await;
+}
+
+async fn edit_routing(admin: &Client, edit: impl FnOnce(&str) -> String) {
+    let active = admin.call(GetRoutingConfigRequest::default()).await.unwrap();
+    let (toml, expected_version) = (edit(&active.toml), active.version);
+    let request = ApplyRoutingConfigRequest { toml, expected_version, ..Default::default() };
+    assert_eq!(admin.call(request).await.unwrap().errors, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_opens_no_private_queue_and_no_ticket_that_was_moved_into_one() {
+    let (env, dev, admin) = start(1154).await;
+    let private = |id, members| format!("\n[queue.{id}]\nprivate = true\nmembers = {members}\n");
+    let legal = private("legal", r#"["ann", "bob"]"#);
+    edit_routing(&admin, |toml| format!("{toml}{legal}")).await;
+    let id = open_conversation_as(&admin, "joe").await;
+    ticket_of(&admin, &id).await;
+    back_up(&admin).await;
+
+    let later = private("legal", r#"["ann", "cai"]"#) + &private("fraud", r#"["dee"]"#);
+    edit_routing(&admin, |toml| toml.replace(&legal, &later)).await;
+    sleep(Duration::from_secs(1)).await;
+    let ticket = ticket_of(&admin, &id).await.ticket.unwrap();
+    let request = UpdateTicketRequest {
+        ticket_id: ticket.ticket_id,
+        revision: ticket.revision,
+        changes: Some(TicketChanges { queue: Some("fraud".to_owned()), ..Default::default() }),
+        ..Default::default()
+    };
+    admin.call(request).await.unwrap();
+
+    let (node, admin) = restore(&env, dev).await;
+    resume(&admin).await;
+    let config = node.service_context().routing_config().unwrap();
+    for (queue, member) in [("legal", "ann"), ("fraud", "dee")] {
+        let staff = &service_kit::queue_config(&config, queue).unwrap().staff;
+        assert!(staff.private, "{queue}");
+        assert_eq!(Vec::from_iter(&staff.members), [member], "{queue}");
+    }
+    assert_eq!(ticket_of(&admin, &id).await.ticket.unwrap().queue, "fraud");
     node.kill().await;
 }

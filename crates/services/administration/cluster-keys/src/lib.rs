@@ -5,6 +5,7 @@
 mod expiry;
 mod invitation;
 mod join_tokens;
+mod private_queues;
 mod progress;
 mod rename;
 mod retirement;
@@ -105,6 +106,7 @@ pub fn register(
     context.env.edge.spawn("key rotation", following).detach();
     let expiring = context.stop.clone().run_until_cancelled_owned(service.clone().expire_keys());
     context.env.edge.spawn("key expiry", expiring).detach();
+    private_queues::register(context);
     registry.serve(&v1::SCHEMA, &[declare], service);
 }
 

@@ -144,6 +144,7 @@ mod residency_test;
 mod restate;
 #[cfg(test)]
 mod restore_test;
+mod restored;
 mod rules;
 #[cfg(test)]
 mod rules_test;
@@ -257,7 +258,8 @@ pub fn register(
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let source: Arc<dyn SearchSource> = service.clone();
     links.search_sources.lock().push(Arc::downgrade(&source));
-    service.context.repeats_endings(notifications::profiles::REMOVED_DEVICE, &service);
+    service.context.repeats_endings(restored::REMOVED_DEVICE, &service);
+    service.context.repeats_endings(restored::PRIVATE_TICKET, &service);
     inbox::register(&service, registry);
     ticket_integration::register(&service.context, registry);
     ticket_redaction::register(&service.context, registry);

@@ -5,12 +5,14 @@
 //! before the move, such as scheduling a follow-up, does not involve them again.
 
 use proto_api::v1::Refusal;
+use service_kit::endings::Ending;
 use service_kit::{Entity as _, Order, Scan, Transaction, retry_on_conflict};
 use ticket_records::entities::{Dimension, parts_prefix};
 use ticket_records::model::{Policy, push_recent};
 
 use crate::Service;
 use crate::edit::{APPLIED_MAX, Actor, Edit};
+use crate::restored::PRIVATE_TICKET;
 use crate::stored::{Job, JobKind, Notification, TicketRecord};
 use crate::v1::{Ticket, TicketChanges};
 
@@ -67,10 +69,19 @@ impl Edit<'_> {
 }
 
 impl Service {
-    /// Hides the notifications and the sub-tasks that a ticket had when it became private.
+    /// Hides the notifications and the sub-tasks that a ticket had when it became private, and makes
+    /// that outlast a restore.
     pub(crate) async fn spread_privacy(&self, job: &Job) -> Result<(), Refusal> {
         let (home, found) = self.read(&job.subject).await?;
         let parent = found.value;
+        let queue = &parent.ticket().queue;
+        if self.policy()?.is_private(queue) {
+            let ending = Ending::new(PRIVATE_TICKET, &job.subject, job.created_wall_ms);
+            let mut writes = Transaction::default();
+            writes.outlast_restores(&Ending { value: Some(queue.clone().into_bytes()), ..ending });
+            self.context.store.commit(home, writes).await?;
+        }
+
         while self.hide_notifications(home, &parent).await? {}
         let prefix = Dimension::Parent(&job.subject).prefix();
         for cell in [vec![home], parent.subtask_cells.clone()].concat() {

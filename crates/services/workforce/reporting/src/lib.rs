@@ -123,6 +123,7 @@ fn install(
     let personal_data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
     context.links.export_tables.lock().extend(export_tables::TABLES);
+    context.repeats_endings(subscriptions::REMOVED_RECIPIENT, &service);
     registry.workers.push(service.clone());
     let sender = subscriptions::Sender(service.clone());
     registry.jobs.push(Arc::new(sender));

@@ -596,6 +596,25 @@ fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportS
 }
 
 #[tokio::test(start_paused = true)]
+async fn restored_subscription_loses_the_recipients_that_were_removed_since() {
+    use service_kit::endings::Ending;
+
+    let fixture = Fixture::with_history().await;
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    fixture.call(subscribe(|it| it.recipients.truncate(1))).await.unwrap();
+    let endings = fixture.context.store.local_control().all::<Ending>().unwrap();
+    let endings = Vec::from_iter(endings.into_iter().map(|stored| stored.value));
+    assert!(!format!("{endings:?}").contains("ann@"));
+
+    // This is the subscription as a backup has it.
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    let repeater = fixture.context.links.repeaters.lock()[endings[0].kind.as_str()].upgrade();
+    repeater.unwrap().repeat(&endings).await.unwrap();
+    let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await.unwrap();
+    assert_eq!(listed.subscriptions[0].recipients, ["bob@example.com"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn subscription_queues_each_period_once_within_its_owners_limits() {
     let mut fixture = Fixture::with_history().await;
     fixture.caller.queues = vec!["travel-en".to_owned()];

@@ -10,11 +10,11 @@ use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{field_invalid, internal, is_permanent, not_found, permission_denied};
-use service_kit::endings::Ending;
+use service_kit::endings::{Ending, Repeater};
 use service_kit::{
     Address, CONTROL_GROUP, DAY_MS, Entity as _, Job, MINUTE_MS, Next, Order, OutboxMail,
-    OutboxMessage, Purpose, RetryPolicy, Scan, Stored, Transaction, is_unlimited, not_allowed,
-    principal,
+    OutboxMessage, Purpose, RetryPolicy, Scan, Stored, Transaction, contended, is_unlimited,
+    not_allowed, principal, short_hash,
 };
 
 use crate::calendar::Calendar;
@@ -23,6 +23,9 @@ use crate::stored::{QueuedReport, Subscription};
 use crate::v1::{self, ReportInterval, ReportQuery, ReportSubscription};
 use crate::{Reporting, export};
 
+/// The kind of the endings of recipients. The subject is a hash of the address, a slash and the
+/// subscription's name.
+pub(crate) const REMOVED_RECIPIENT: &str = "removed_report_recipient";
 const SUBSCRIPTIONS_MAX: usize = 100;
 /// The most bytes of a subscription's settings, so that all subscriptions fit into one page.
 const SETTINGS_BYTES_MAX: usize = 8 * 1024;
@@ -302,6 +305,12 @@ async fn set(
         }
         let mut writes = Transaction::default();
         writes.create_or_update(read, &record);
+
+        let former = read.and_then(|stored| stored.value.view().ok()).unwrap_or_default();
+        for removed in former.recipients.iter().filter(|it| !settings.recipients.contains(it)) {
+            let subject = format!("{}/{}", short_hash(&[removed]), settings.name);
+            writes.outlast_restores(&Ending::new(REMOVED_RECIPIENT, &subject, now_ms));
+        }
         Ok((writes, ()))
     };
     service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
@@ -328,6 +337,35 @@ async fn delete(
         Ok((writes, v1::DeleteReportSubscriptionResponse {}))
     };
     store.write(call, CONTROL_GROUP, &request.request_id, rule).await
+}
+
+#[async_trait::async_trait]
+impl Repeater for Reporting {
+    /// Removes recipients again, and deletes a subscription that is left without any.
+    async fn repeat(&self, endings: &[Ending]) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for ending in endings {
+            let (removed, name) = ending.subject.split_once('/').unwrap_or_default();
+            let Some(read) = store.get::<Subscription>(CONTROL_GROUP, name).await? else {
+                continue;
+            };
+            // Settings that cannot be decoded send nothing.
+            let Ok(mut settings) = ReportSubscription::decode(&*read.value.settings) else {
+                continue;
+            };
+            settings.recipients.retain(|address| short_hash(&[address]) != removed);
+
+            let mut writes = Transaction::default();
+            if settings.recipients.is_empty() {
+                writes.require_unchanged(&read).delete::<Subscription>(name);
+            } else {
+                let settings = settings.encode_to_vec().into();
+                writes.update(&read, &Subscription { settings, ..read.value.clone() });
+            }
+            store.commit(CONTROL_GROUP, writes).await?.ok_or_else(contended)?;
+        }
+        Ok(())
+    }
 }
 
 /// The job of the subscriptions.

@@ -4,20 +4,18 @@ use outbound::web_push::{Outcome, Subscription};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use service_kit::endings::{Ending, Repeater};
+use service_kit::endings::Ending;
 use service_kit::{
-    CONTROL_GROUP, Transaction, authorize_private_host, contended, locales, not_allowed, principal,
-    require,
+    CONTROL_GROUP, Transaction, authorize_private_host, locales, not_allowed, principal, require,
 };
 use ticket_records::digest_texts::push_message;
 use ticket_records::model::hash;
 
+use crate::restored::REMOVED_DEVICE;
 use crate::stored::{Device, NotificationProfile};
 use crate::v1::{self, NotificationTopic};
 use crate::{Service, Shared};
 
-/// The kind of the endings of removed devices. Their subject is the device's ID, a slash and its user.
-pub(crate) const REMOVED_DEVICE: &str = "removed_push_device";
 const DEVICES_MAX: usize = 10;
 const TOPICS: [NotificationTopic; 7] = [
     NotificationTopic::Assignments,
@@ -172,26 +170,6 @@ async fn remove_device(
     };
     change_profile(service, call, &request.request_id, &change).await?;
     Ok(v1::RemovePushDeviceResponse {})
-}
-
-#[async_trait::async_trait]
-impl Repeater for Service {
-    /// Removes devices again, unless they were added anew before the backup.
-    async fn repeat(&self, endings: &[Ending]) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        for ending in endings {
-            let (id, user) = ending.subject.split_once('/').unwrap_or_default();
-            let Some(read) = store.get::<NotificationProfile>(CONTROL_GROUP, user).await? else {
-                continue;
-            };
-            let mut profile = read.value.clone();
-            profile.devices.retain(|it| it.device_id != id || it.added_wall_ms > ending.wall_ms);
-            let mut writes = Transaction::default();
-            writes.update(&read, &profile).use_reserve();
-            store.commit(CONTROL_GROUP, writes).await?.ok_or_else(contended)?;
-        }
-        Ok(())
-    }
 }
 
 async fn test_device(
