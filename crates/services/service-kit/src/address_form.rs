@@ -65,6 +65,20 @@ impl AddressForm {
     /// # Errors
     /// Returns what the text must be, if it is no address of this form.
     pub async fn parse(self, pool: &Compute, given: &str) -> Result<String, &'static str> {
+        self.parse_exact(pool, &self.as_seen(given)).await
+    }
+
+    /// Returns a pasted address without its invisible characters, and with ordinary spaces. An ID that
+    /// the company assigns can differ from another in any character.
+    pub(crate) fn as_seen(self, given: &str) -> String {
+        if self == Self::CompanyId {
+            return given.to_owned();
+        }
+        let visible = text::trim(given).chars().filter(|character| !text::is_ignorable(*character));
+        visible.map(|character| if character.is_whitespace() { ' ' } else { character }).collect()
+    }
+
+    async fn parse_exact(self, pool: &Compute, given: &str) -> Result<String, &'static str> {
         if is_rounded_number(given) {
             return Err("is a number that a spreadsheet has rounded; format the column as text");
         }
@@ -83,10 +97,10 @@ impl AddressForm {
         }
     }
 
-    /// Like [`Self::parse`], but keeps a text that is no address. Providers report such senders, and
-    /// earlier releases stored whatever they were given.
+    /// Like [`Self::parse`], but keeps invisible characters, and a text that is no address. Providers
+    /// report such senders, and earlier releases stored whatever they were given.
     pub async fn convert(self, pool: &Compute, given: &str) -> String {
-        let parsed = self.parse(pool, given).await;
+        let parsed = self.parse_exact(pool, given).await;
         parsed.unwrap_or_else(|_| self.respell(&normalize::customer(given)))
     }
 

@@ -53,10 +53,11 @@ impl ServiceContext {
         given: &str,
     ) -> Result<Address, Refusal> {
         validate::name("account", account)?;
-        let as_given = normalize::customer(given);
+        let form = self.address_form(account);
+        let as_given = normalize::customer(&form.as_seen(given));
         validate::customer_id(&as_given)?;
 
-        let parsed = self.address_form(account).parse(&self.env.compute, given).await;
+        let parsed = form.parse(&self.env.compute, given).await;
         let parsed = parsed.map_err(|problem| field_invalid(field, problem))?;
         Ok(on_account(account, if self.converts_addresses() { parsed } else { as_given }))
     }
@@ -90,9 +91,11 @@ impl ServiceContext {
     /// its [identity](Self::identity). They include the one that the caller has used.
     pub async fn spellings_of(&self, account: &str, given: &str) -> Vec<Address> {
         let mut spellings = self.spellings(&self.identity(account, given).await);
-        let as_given = on_account(account, normalize::customer(given));
-        if !spellings.contains(&as_given) {
-            spellings.push(as_given);
+        let as_seen = self.identity(account, &self.address_form(account).as_seen(given)).await;
+        for other in [as_seen, on_account(account, normalize::customer(given))] {
+            if !spellings.contains(&other) {
+                spellings.push(other);
+            }
         }
         spellings
     }
