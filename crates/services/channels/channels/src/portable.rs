@@ -60,17 +60,17 @@ impl Service {
     }
 }
 
-/// Takes a batch of senders, or one of opt-outs. The senders must be imported first.
+/// Takes senders and opt-outs. A sender must not come in a later batch than its opt-outs.
 #[async_trait::async_trait]
 impl Portable for Service {
     async fn import(&self, items: &[Item], run: &dyn ImportRun) -> Result<Vec<Outcome>, Refusal> {
-        let mut outcomes = Vec::new();
+        let mut of_senders = Vec::new();
         let mut opt_outs = Vec::new();
         for item in items {
             match item {
                 Item::Sender(sender) => match self.import_sender(sender, run).await {
-                    Ok(()) => outcomes.push(Outcome::of(Verdict::Existing)),
-                    Err(refused) => outcomes.push(Outcome::of_refusal(refused)?),
+                    Ok(()) => of_senders.push(Outcome::of(Verdict::Existing)),
+                    Err(refused) => of_senders.push(Outcome::of_refusal(refused)?),
                 },
                 Item::OptOut(opt_out) => opt_outs.push(OptOut {
                     id: opt_out.hash.clone(),
@@ -87,8 +87,14 @@ impl Portable for Service {
             // A dry run has stored no sender.
             cells = store.cells();
         }
-        outcomes.extend(add_hashed(store, &cells, &opt_outs, run).await?);
-        Ok(outcomes)
+        let mut of_opt_outs = add_hashed(store, &cells, &opt_outs, run).await?.into_iter();
+
+        let mut of_senders = of_senders.into_iter();
+        let outcome_of = |item: &Item| match item {
+            Item::Sender(_) => of_senders.next(),
+            _ => of_opt_outs.next(),
+        };
+        Ok(items.iter().filter_map(outcome_of).collect())
     }
 
     async fn export(&self, cursor: &str, excluded: &BTreeSet<String>) -> Result<Exported, Refusal> {
