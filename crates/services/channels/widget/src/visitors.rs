@@ -190,7 +190,8 @@ pub(crate) async fn set(
         if !details.email.is_empty() && details.email != visitor.email {
             let sends_link = is_left_waiting(widgets, &conversation).await;
             let tickets = context.links.tickets.get()?;
-            tickets.offer_address(&id, &details.email, sends_link, call).await?;
+            let is_first = visitor.email.is_empty();
+            tickets.offer_address(&id, &details.email, is_first, sends_link, call).await?;
             visitor.email.clone_from(&details.email);
         }
         if let Some(form) = &details.form {

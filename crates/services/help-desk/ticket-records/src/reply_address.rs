@@ -9,7 +9,7 @@
 use service_kit::{Address, DAY_MS, Entity as _, Stored};
 
 use crate::model::hash;
-use crate::stored::{LinkedAddress, Owner, ReplyAddress};
+use crate::stored::{LinkedAddress, Owner, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerEmail, Reach, Ticket};
 
 /// How long a confirmation link is valid.
@@ -41,6 +41,15 @@ impl ReplyAddress {
     /// Returns true if the customer has asked for no mail at all.
     pub fn is_turned_off(&self) -> bool {
         self.address.as_deref() == Some("")
+    }
+
+    /// Returns true if a ticket has the address of new tickets, and has had only its first conversation
+    /// and no reply. Nothing was then written for that address's owner.
+    pub fn is_inherited(&self, record: &TicketRecord) -> bool {
+        let ticket = record.ticket();
+        self.address.as_deref() == Some(ticket.reply_email.as_str())
+            && ticket.conversation_ids.len() <= 1
+            && record.exchange().reply_sequence == 0
     }
 
     /// Returns every address that was sent a link.

@@ -343,10 +343,12 @@ impl Tickets for Service {
         &self,
         conversation_id: &str,
         address: &str,
+        is_first: bool,
         sends_link: bool,
         call: &proto_internal::raft::v1::ForwardCall,
     ) -> Result<(), Refusal> {
-        Box::pin(self.take_offered_address(conversation_id, address, sends_link, call)).await
+        Box::pin(self.take_offered_address(conversation_id, address, is_first, sends_link, call))
+            .await
     }
 
     fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {

@@ -400,8 +400,10 @@ async fn address_from_the_pre_chat_form_gets_its_link_at_once_or_with_an_unread_
         let fixture = Fixture::start();
         let (conversation, id) = ask(&fixture, "web-us").await;
         let call = ForwardCall { principal: Some(ann().into()), ..ForwardCall::default() };
-        for address in ["Ann@Example.com", "later@example.com"] {
-            fixture.service.offer_address(&conversation, address, sends_link, &call).await.unwrap();
+        for (address, is_first) in [("Ann@Example.com", true), ("later@example.com", false)] {
+            let offer =
+                fixture.service.offer_address(&conversation, address, is_first, sends_link, &call);
+            offer.await.unwrap();
         }
         fixture.pass(0).await;
         let ticket = fixture.ticket(&id).await;
@@ -438,7 +440,9 @@ async fn address_from_the_pre_chat_form_replaces_the_one_that_a_new_ticket_has_i
     let fixture = Fixture::start();
     let (conversation, id) = start_confirmed_chat(&fixture).await;
     let call = ForwardCall { principal: Some(ann().into()), ..ForwardCall::default() };
-    fixture.service.offer_address(&conversation, BOB, true, &call).await.unwrap();
+    fixture.service.offer_address(&conversation, BOB, false, true, &call).await.unwrap();
+    assert_eq!(fixture.ticket(&id).await.reply_email, ANN);
+    fixture.service.offer_address(&conversation, BOB, true, true, &call).await.unwrap();
     fixture.pass(0).await;
 
     let ticket = fixture.ticket(&id).await;

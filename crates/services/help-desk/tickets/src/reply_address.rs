@@ -287,11 +287,13 @@ impl Service {
         Ok((writes, book.email_at(address, &mailbox)))
     }
 
-    /// Gives a conversation's ticket the address from its visitor's details, unless it has one.
+    /// Gives a conversation's ticket the address from its visitor's details, unless it has one of
+    /// its own. `is_first` says that the details have had no address before.
     pub(crate) async fn take_offered_address(
         &self,
         conversation_id: &str,
         address: &str,
+        is_first: bool,
         sends_link: bool,
         call: &ForwardCall,
     ) -> Result<(), Refusal> {
@@ -311,13 +313,21 @@ impl Service {
                 None => None,
             };
             let ticket = found.as_ref().map(|(_, found)| found.value.ticket());
+            let mut book = self.address_book(&identity).await?;
+            let replaces_default = is_first
+                && found.as_ref().is_some_and(|(_, found)| book.record.is_inherited(&found.value));
             let is_open_to_it = |ticket: &Ticket| {
                 let has_other = !ticket.reply_email.is_empty() && ticket.reply_email != address;
-                ticket.is_in_widget() && ticket.identity() == identity && !has_other
+                let is_own = ticket.is_in_widget() && ticket.identity() == identity;
+                is_own && (replaces_default || !has_other)
             };
-            let mut book = self.address_book(&identity).await?;
             if !ticket.is_none_or(is_open_to_it) || book.record.is_turned_off() {
                 return Ok(());
+            }
+
+            // The default may be that of the previous person at this browser.
+            if replaces_default && book.record.address() != address {
+                book.record.choose(&address, book.now_ms);
             }
 
             let entered =

@@ -361,10 +361,13 @@ pub trait Tickets: Send + Sync {
 
     /// Gives a conversation's ticket the address that its visitor has entered, unless it has one or the
     /// address can receive nothing. Without `sends_link`, the link waits for an unread reply.
+    ///
+    /// If it `is_first` in its conversation, it also replaces an address that a new ticket has inherited.
     async fn offer_address(
         &self,
         _conversation_id: &str,
         _address: &str,
+        _is_first: bool,
         _sends_link: bool,
         _call: &ForwardCall,
     ) -> Result<(), Refusal> {
