@@ -122,8 +122,9 @@ function hasLeft({ ticket, work }) {
 }
 
 /** Says what becomes of a reply that a visitor does not read. @param {tickets.Ticket} ticket @param {boolean} mayBeThere */
-function reachText({ reach, replyEmail: address, linkWithheld }, mayBeThere) {
+function reachText({ reach, replyEmail: address, linkWithheld, linkFailed }, mayBeThere) {
   if (reach === "REACH_UNSPECIFIED" || reach === "REACH_CHANNEL") return "";
+  if (reach === "REACH_EMAIL_UNCONFIRMED" && linkFailed) return t("linkFailed", { address });
   if (reach === "REACH_EMAIL_UNCONFIRMED" && linkWithheld) return t("linkWithheld", { address });
   if (reach !== "REACH_WIDGET_ONLY") return t(reach, { address });
   if (address) return t("noMailbox", { address });

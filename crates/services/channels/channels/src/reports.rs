@@ -106,6 +106,11 @@ impl Report {
     }
 }
 
+/// Returns true for the thread of a link that confirms a visitor's address.
+pub(crate) fn is_link(thread: &str) -> bool {
+    thread.starts_with(service_kit::CONFIRMATION_THREAD_PREFIX)
+}
+
 /// Returns the event for a ticket's message that will never arrive.
 pub(crate) fn failure_event(ticket_id: &str, sequence: u32, account: &str) -> Event {
     let sequence = sequence.to_string();
@@ -258,7 +263,8 @@ impl Service {
             return Ok(true);
         }
         tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &delivery, None).await?;
-        if report.reported_state() == ReportedState::Failed && !sent.has_failed {
+        let is_first_failure = report.reported_state() == ReportedState::Failed && !sent.has_failed;
+        if is_first_failure && !is_link(&sent.ticket_id) {
             let mut writes = Transaction::default();
             writes.update(&stored, &Sent { has_failed: true, ..sent.clone() });
             writes.event(failure_event(&sent.ticket_id, sent.entry_sequence, &report.account));

@@ -13,13 +13,14 @@ use service_kit::{
     ClusterNode, DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored,
     Transaction, locales, truncate,
 };
+use types::version::VERSION_11;
 
 use crate::hold::held_reason;
 use crate::model::{hash, identity_id};
 use crate::problems::failure_reason;
 use crate::provider_send::PACED_REASON;
 use crate::relay::CallError;
-use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
+use crate::reports::{REASON_BYTES_MAX, failure_event, is_link, recipient_hash};
 use crate::rules::{self, Allowance, RETRY, SendRestriction, millis};
 use crate::service::Service;
 use crate::stored::{Outgoing, Purpose, Queued, Report, Sent, StaffMail};
@@ -192,8 +193,15 @@ impl<'a> Sending<'a> {
         OutboundLine { account, queued: Some(&self.message) }.log(outcome);
     }
 
+    /// Returns true if the tickets learn what becomes of the message. An older node would take a
+    /// link's thread for the ID of a ticket.
+    fn is_reported(&self) -> bool {
+        let knows_links = self.service.context.cluster.cluster_version() >= VERSION_11;
+        self.message.is_entry() || (knows_links && is_link(&self.message.thread))
+    }
+
     fn report(&mut self, delivery: &Delivery) {
-        if self.message.is_entry() {
+        if self.is_reported() {
             let report = Report {
                 ticket_id: self.message.thread.clone(),
                 sequence: self.message.sequence,
@@ -382,8 +390,8 @@ impl<'a> Sending<'a> {
         let purpose = self.message.purpose();
         allowance.check(purpose, count, self.now_ms())?;
         if !self.message.is_started {
-            let is_link = self.message.thread.starts_with(service_kit::CONFIRMATION_THREAD_PREFIX);
-            let is_counted = !is_link && allowance.spend_daily(purpose, self.now_ms())?;
+            let is_counted =
+                !is_link(&self.message.thread) && allowance.spend_daily(purpose, self.now_ms())?;
             self.writes = guard.clone();
             if is_counted {
                 self.writes.create_or_update(allowance.stored_usage.as_ref(), &allowance.usage);
@@ -492,7 +500,7 @@ impl<'a> Sending<'a> {
         if allowance.spend_quota(self.message.purpose(), now_ms) {
             self.writes.put(&allowance.usage);
         }
-        if self.message.is_entry() && !accepted.provider_id.is_empty() {
+        if self.is_reported() && !accepted.provider_id.is_empty() {
             let copy_hashes = self.copy_hashes(route, &sent_id);
             self.writes.put(&Sent { copy_hashes, ..self.to_sent(sent_id.clone()) });
         }

@@ -158,13 +158,15 @@ impl Ticket {
         };
         let is_shown = self.reach() == reach
             && self.reply_email == email.address
-            && self.link_withheld == email.link_withheld;
+            && self.link_withheld == email.link_withheld
+            && self.link_failed == email.link_failed;
         if !self.is_in_widget() || is_shown {
             return false;
         }
         self.set_reach(reach);
         self.reply_email.clone_from(&email.address);
         self.link_withheld = email.link_withheld;
+        self.link_failed = email.link_failed;
         true
     }
 

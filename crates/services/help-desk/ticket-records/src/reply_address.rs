@@ -6,7 +6,7 @@
 //! Invariant: a ticket's address changes only if the customer changes it for that ticket, turns mail
 //! off, or loses the verified identity that it came from.
 
-use service_kit::{Address, DAY_MS, Entity as _, Stored};
+use service_kit::{Address, CONFIRMATION_THREAD_PREFIX, DAY_MS, Entity as _, Stored};
 
 use crate::model::hash;
 use crate::stored::{LinkedAddress, Owner, ReplyAddress, TicketRecord};
@@ -60,6 +60,7 @@ impl ReplyAddress {
                 address: self.address().to_owned(),
                 is_confirmed: self.is_confirmed,
                 link_expires_wall_ms: self.link_expires_wall_ms,
+                has_link_failed: self.has_link_failed,
             });
         }
         all
@@ -75,6 +76,7 @@ impl ReplyAddress {
         if self.address() == linked.address {
             self.is_confirmed = linked.is_confirmed;
             self.link_expires_wall_ms = linked.link_expires_wall_ms;
+            self.has_link_failed = linked.has_link_failed;
             self.is_link_withheld = false;
             return;
         }
@@ -90,6 +92,7 @@ impl ReplyAddress {
         let linked = self.linked();
         self.address = Some(address.to_owned());
         self.is_confirmed = false;
+        self.has_link_failed = false;
         self.others.clear();
         if address.is_empty() {
             self.is_link_withheld = false;
@@ -108,7 +111,34 @@ impl ReplyAddress {
 
     /// Returns true if a link was sent to an address, and is valid until at least `wall_ms`.
     pub fn has_link_until(&self, address: &str, wall_ms: u64) -> bool {
-        self.link_of(address).is_some_and(|linked| wall_ms < linked.link_expires_wall_ms)
+        let is_valid = |linked: LinkedAddress| {
+            !linked.has_link_failed && wall_ms < linked.link_expires_wall_ms
+        };
+        self.link_of(address).is_some_and(is_valid)
+    }
+
+    /// Returns the outbox's thread for a link, by which a report about its mail finds this record.
+    pub fn link_thread(&self, linked: &LinkedAddress) -> String {
+        let address_hash = self.address_hash(&linked.address);
+        let expires_wall_ms = linked.link_expires_wall_ms;
+        format!("{CONFIRMATION_THREAD_PREFIX}{}/{address_hash}/{expires_wall_ms}", self.id())
+    }
+
+    /// Returns the ID of the record that a [`Self::link_thread`] belongs to.
+    pub fn id_in_thread(thread: &str) -> Option<&str> {
+        Some(thread.strip_prefix(CONFIRMATION_THREAD_PREFIX)?.split_once('/')?.0)
+    }
+
+    /// Notes that a link's mail will never arrive. Returns false if that is known, or if the link was
+    /// followed or replaced.
+    pub fn fail_link(&mut self, thread: &str) -> bool {
+        let is_awaited =
+            |linked: &LinkedAddress| !linked.has_link_failed && self.link_thread(linked) == thread;
+        let Some(linked) = self.linked().into_iter().find(is_awaited) else {
+            return false;
+        };
+        self.set_link(LinkedAddress { has_link_failed: true, ..linked });
+        true
     }
 
     /// Returns when the last link expires, or `None` if the record is needed for longer.
@@ -135,6 +165,7 @@ impl ReplyAddress {
             confirmed,
             available: circumstances.has_mailbox,
             link_withheld: is_awaited && !self.has_link_until(address, circumstances.now_ms),
+            link_failed: is_awaited && self.link_of(address).is_some_and(|it| it.has_link_failed),
         }
     }
 

@@ -50,6 +50,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
         reach: old.reach,
         reply_email: old.reply_email,
         link_withheld: old.link_withheld,
+        link_failed: old.link_failed,
         ..Ticket::default()
     };
     TicketRecord {

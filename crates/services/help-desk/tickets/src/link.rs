@@ -17,7 +17,9 @@ use ticket_records::model::one_line;
 use ticket_records::start::{MAIL_ID_BYTES_MAX, mail_of};
 
 use crate::edit::{Actor, Edit};
-use crate::stored::{EntryRecord, EnvelopeRecord, LatestTicket, Notification, TicketRecord};
+use crate::stored::{
+    EntryRecord, EnvelopeRecord, LatestTicket, Notification, ReplyAddress, TicketRecord,
+};
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, Mailbox, Reach, Relation, RelationKind, ReplyState,
     TicketAttachment, TicketChannel,
@@ -542,6 +544,9 @@ impl Tickets for Service {
         delivery: &Delivery,
         along: Option<(u32, &Transaction)>,
     ) -> Result<bool, Refusal> {
+        if let Some(record_id) = ReplyAddress::id_in_thread(id) {
+            return self.record_link_delivery(record_id, id, delivery).await.map(|()| false);
+        }
         self.record_delivery(id, sequence, delivery, along).await
     }
 

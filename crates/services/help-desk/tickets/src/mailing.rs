@@ -24,7 +24,7 @@ use crate::mail::{company_zone, local_time};
 use crate::messages::message_file;
 use crate::reply_address::AddressBook;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress, TicketRecord};
-use crate::v1::{CustomerComment, CustomerEmail, Reach, ReplyState, Ticket};
+use crate::v1::{CustomerComment, CustomerEmail, NotificationKind, Reach, ReplyState, Ticket};
 
 /// How long the latest answer stays unread before it is sent.
 const UNREAD_MS: u64 = 2 * MINUTE_MS;
@@ -73,7 +73,15 @@ impl Edit<'_> {
     /// Shows where unread answers go, and returns true if that has changed. Answers that wait then
     /// leave for a confirmed address at once. A withheld link gives the visitor time to read them.
     pub(crate) fn show_address(&mut self, email: &CustomerEmail) -> bool {
+        let is_new_failure = email.link_failed && !self.ticket.link_failed;
         let has_changed = self.ticket.reach_at(email);
+
+        // Its agent expects the answers that wait to follow the link.
+        if is_new_failure && first_unmailed(&self.ticket, &self.exchange).is_some() {
+            let assignee = self.ticket.assignee.clone();
+            self.notify(NotificationKind::Undelivered, &[assignee]);
+        }
+
         if email.confirmed {
             self.mail_unread_after(0);
         } else if email.link_withheld {

@@ -460,12 +460,14 @@ async fn link_that_has_failed_is_not_shown_as_sent() {
     let bounce = Delivery::Failed("no such user".to_owned());
     fixture.service.report_delivery(&link.thread, link.sequence, &bounce, None).await.unwrap();
     fixture.pass(1).await;
-    assert!(fixture.ticket(&id).await.link_withheld);
+    let ticket = fixture.ticket(&id).await;
+    assert!(ticket.link_withheld && ticket.link_failed);
 
     // A late report about the first link says nothing about the next.
     answer_unread(&fixture, &id).await;
     assert_eq!(tokens_for(&fixture, ANN).len(), 2);
     fixture.service.report_delivery(&link.thread, link.sequence, &bounce, None).await.unwrap();
     fixture.pass(1).await;
-    assert!(!fixture.ticket(&id).await.link_withheld);
+    let ticket = fixture.ticket(&id).await;
+    assert!(!ticket.link_withheld && !ticket.link_failed);
 }

@@ -216,6 +216,7 @@ impl Edit<'_> {
             self.ticket.reply_email.clone_from(&merged.reply_email);
             self.ticket.reach = merged.reach;
             self.ticket.link_withheld = merged.link_withheld;
+            self.ticket.link_failed = merged.link_failed;
         }
 
         let lacks_level = source.redirects && self.ticket.customer_level.is_empty();

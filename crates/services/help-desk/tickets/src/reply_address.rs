@@ -22,9 +22,9 @@ use service_kit::mail_fields::{is_address, is_own};
 use service_kit::token::TokenError;
 use service_kit::token::TokenPurpose;
 use service_kit::{
-    Address, CONFIRMATION_THREAD_PREFIX, Credential, DAY_MS, Entity as _, OutboxMail,
-    OutboxMessage, Purpose, Reference, SendingMailbox, Stored, Transaction, contended, locales,
-    not_allowed, principal, require, retry_on_conflict,
+    Address, Credential, DAY_MS, Delivery, Entity as _, OutboxMail, OutboxMessage, Purpose,
+    Reference, SendingMailbox, Stored, Transaction, contended, locales, not_allowed, principal,
+    require, retry_on_conflict,
 };
 use ticket_records::entities::customer_key;
 use ticket_records::reply_address::{Circumstances, LINK_MS};
@@ -202,20 +202,21 @@ impl Service {
             address_hash: book.record.address_hash(&recipient.customer),
             cell: book.cell,
         };
-        book.record.set_link(LinkedAddress {
+        let linked = LinkedAddress {
             address: recipient.customer.clone(),
-            is_confirmed: false,
             link_expires_wall_ms: grant.expires_wall_ms,
-        });
+            ..LinkedAddress::default()
+        };
+        let thread = book.record.link_thread(&linked);
+        book.record.set_link(linked);
 
         let token = context.sign_token(PURPOSE, &grant.encode_to_vec(), grant.expires_wall_ms);
         let language = locales::closest(language);
         let origin = context.public_url();
         let link = format!("{origin}/confirm-email?language={language}#{token}");
         let subject = locales::text(language, "server.tickets.confirmSubject").to_owned();
-        let ConfirmationGrant { address_hash, expires_wall_ms, .. } = &grant;
         let mail = OutboxMessage {
-            thread: format!("{CONFIRMATION_THREAD_PREFIX}{address_hash}/{expires_wall_ms}"),
+            thread,
             sequence: 1,
             customer: book.record.identity(),
             recipient: Some(recipient),
@@ -232,6 +233,31 @@ impl Service {
         let mut writes = self.address_writes(book.read.as_ref(), &book.record);
         context.links.channels.get()?.enqueue(&mut writes, &mail);
         Ok(writes)
+    }
+
+    /// Records what became of the link in `thread`, which the customer's record `id` has sent.
+    pub(crate) async fn record_link_delivery(
+        &self,
+        id: &str,
+        thread: &str,
+        delivery: &Delivery,
+    ) -> Result<(), Refusal> {
+        if !matches!(delivery, Delivery::Failed(_) | Delivery::Skipped(_)) {
+            return Ok(());
+        }
+        let store = &self.context.store;
+        for cell in store.cells() {
+            let Some(read) = store.get::<ReplyAddress>(cell, id).await? else {
+                continue;
+            };
+            let mut record = read.value.clone();
+            if record.fail_link(thread) {
+                let mut writes = self.address_writes(Some(&read), &record);
+                writes.use_reserve();
+                return store.commit(cell, writes).await?.map(drop).ok_or_else(contended);
+            }
+        }
+        Ok(())
     }
 
     /// Counts a link that a visitor asks for, and returns false if a daily limit withholds it.
@@ -474,7 +500,12 @@ async fn confirm(
 
     if !linked.is_confirmed {
         let mut confirmed = read.value.clone();
-        confirmed.set_link(LinkedAddress { is_confirmed: true, link_expires_wall_ms: 0, ..linked });
+        let address = linked.address;
+        confirmed.set_link(LinkedAddress {
+            address,
+            is_confirmed: true,
+            ..LinkedAddress::default()
+        });
         let writes = service.address_writes(Some(&read), &confirmed);
         context.store.commit(grant.cell, writes).await?.ok_or_else(contended)?;
     }

@@ -430,6 +430,7 @@ pub trait Tickets: Send + Sync {
 
     /// Records what became of a message. A report that is older than the recorded one is ignored,
     /// and so is one about a ticket that does not exist. A person's failed reply reopens the ticket.
+    /// `id` can also be the thread of a confirmation link.
     ///
     /// `along` is a cell and the caller's own writes to it. They commit with the ticket if that is in
     /// the same cell and changes, and then this returns true.

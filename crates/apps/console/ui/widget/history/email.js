@@ -73,8 +73,9 @@ function AddressForm({ known, canRemove, onSave, onCancel }) {
 }
 
 /** @param {{email: tickets.CustomerEmail, onChange: () => void}} props */
-function AddressState({ email: { address, confirmed, linkWithheld }, onChange }) {
-  const text = confirmed ? "emailConfirmed" : linkWithheld ? "linkWithheld" : "linkSent";
+function AddressState({ email: { address, confirmed, linkWithheld, linkFailed }, onChange }) {
+  const awaited = linkFailed ? "linkFailed" : linkWithheld ? "linkWithheld" : "linkSent";
+  const text = confirmed ? "emailConfirmed" : awaited;
   return html`<div class="banner confirmation ${confirmed ? "ok" : "warn"}">
     ${extraIcon("mail")}<p class="grow wrap">${t(text, { address })}</p>
     <button type="button" class="btn small" onClick=${onChange}>${extras("change")}</button>
@@ -133,13 +134,14 @@ export function ByEmail({ session, ticket, offersTranscript }) {
     </div>`;
   }
   const awaitsAnswer = ticket.inWidget && ticket.status !== "TICKET_STATUS_RESOLVED";
-  const showsAddress = !!email.address && (awaitsAnswer || (hasAsked && !email.confirmed && !email.linkWithheld));
+  const hasTriedLink = !email.confirmed && (email.linkFailed || !email.linkWithheld);
+  const showsAddress = !!email.address && (awaitsAnswer || (hasAsked && hasTriedLink));
   const onTranscript = () => (email.address && !email.linkWithheld ? action.run(askForTranscript) : go("transcript"));
   const transcriptState = email.confirmed ? "transcriptSent" : email.linkWithheld ? "emailLimit" : "transcriptWaits";
   return html`<div ref=${root} class="stack by-email" tabindex="-1">
     <div class="stack" aria-live="polite">
       ${showsAddress && html`<${AddressState} email=${email} onChange=${() => go("answers")} />`}
-      ${hasAsked && html`<p class="event wrap">${t(transcriptState, { address: email.address })}</p>`}
+      ${hasAsked && !email.linkFailed && html`<p class="event wrap">${t(transcriptState, { address: email.address })}</p>`}
     </div>
     ${awaitsAnswer && !email.address && html`<button type="button" class="btn" onClick=${() => go("answers")}>${extraIcon("mail")}${t("offerEmail")}</button>`}
     ${offersTranscript && !hasAsked && html`<button type="button" class="btn ghost" aria-busy=${action.busy} onClick=${onTranscript}>${t("offerTranscript")}</button>`}
