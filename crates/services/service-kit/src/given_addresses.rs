@@ -32,7 +32,8 @@ pub trait GivenAddress: Entity {
     /// Returns the addresses as they are stored. Any other text among them is ignored.
     fn given_addresses(&self) -> Vec<&str>;
 
-    /// Returns the index keys of the addresses.
+    /// Returns the index keys of the addresses. A kind that has keys of its own is searched with
+    /// [`ServiceContext::with_address_keys`].
     fn address_keys(&self) -> Vec<String> {
         let addresses = self.given_addresses().into_iter().filter_map(contact_address);
         addresses.map(|address| address_key(&address)).collect()
@@ -75,26 +76,34 @@ impl ServiceContext {
         &self,
         address: &str,
     ) -> Result<Vec<(u32, Stored<E>)>, Refusal> {
-        let key = address_key(address);
-        let reads = self.store.cells().into_iter().map(|cell| self.with_address_key(cell, &key));
+        let keys = [address_key(address)];
+        let reads = self.store.cells().into_iter().map(|cell| self.with_address_keys(cell, &keys));
         Ok(try_join_all(reads).await?.into_iter().flatten().collect())
     }
 
-    async fn with_address_key<E: GivenAddress>(
+    /// Returns a cell's records that have one of `keys` among their [`GivenAddress::address_keys`].
+    ///
+    /// # Errors
+    /// Returns a failure to reach the cell.
+    pub async fn with_address_keys<E: GivenAddress>(
         &self,
         cell: u32,
-        key: &str,
+        keys: &[String],
     ) -> Result<Vec<(u32, Stored<E>)>, Refusal> {
-        let scan = match self.store.get::<AddressIndex>(cell, E::KIND).await? {
-            Some(_) => Scan::index_key(E::KIND, key),
-            None => Scan::prefix(E::KIND, Order::Id, ""),
+        let scans = match self.store.get::<AddressIndex>(cell, E::KIND).await? {
+            Some(_) => Vec::from_iter(keys.iter().map(|key| Scan::index_key(E::KIND, key))),
+            None => vec![Scan::prefix(E::KIND, Order::Id, "")],
         };
 
         let mut found = Vec::new();
-        let mut pages = self.store.pages(cell, scan);
-        while let Some(mut page) = pages.next_page::<E>().await? {
-            page.retain(|stored| stored.value.address_keys().iter().any(|own| own == key));
-            found.extend(page.into_iter().map(|stored| (cell, stored)));
+        for scan in scans {
+            let mut pages = self.store.pages(cell, scan);
+            while let Some(mut page) = pages.next_page::<E>().await? {
+                page.retain(|stored| {
+                    stored.value.address_keys().iter().any(|own| keys.contains(own))
+                });
+                found.extend(page.into_iter().map(|stored| (cell, stored)));
+            }
         }
         Ok(found)
     }

@@ -46,6 +46,11 @@ const _: () = assert!(DIMENSION_KEYS_MAX < records::limits::INDEX_KEYS_MAX);
 /// The number of users other than the assignee whose lists have a ticket in a hidden segment.
 const INVOLVED_KEYS_MAX: usize = 8;
 
+/// The number of recipients for which an entry has a key each. Its other keys need five places.
+const RECIPIENT_KEYS_MAX: usize = records::limits::INDEX_KEYS_MAX - 5;
+/// The index key of the mails that have more recipients than that.
+const MANY_RECIPIENTS_KEY: &str = "c*";
+
 /// A set of tickets that has its own index range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dimension<'a> {
@@ -283,9 +288,14 @@ pub fn base_of(identity: &Address) -> Address {
     Address { account: identity.account.clone(), customer: without_alias(&identity.customer) }
 }
 
-/// Returns the index key of the mails that name a normalized address as a further recipient.
+/// Returns the index key of the mails that name a normalized address as a recipient, or for replies.
 pub fn recipient_key(address: &str) -> String {
     format!("c{}", model::hash(&[address]))
+}
+
+/// Returns the index keys of the entries that can have a [`recipient_key`]'s address.
+pub fn received_keys(address: &str) -> [String; 2] {
+    [recipient_key(address), MANY_RECIPIENTS_KEY.to_owned()]
 }
 
 /// Returns the index prefix of a user's notifications.
@@ -475,23 +485,6 @@ impl EntryRecord {
         }
     }
 
-    /// Returns the keys under which an erasure finds the mail's further recipients. The only
-    /// recipient of a public mail is normally the mailbox or the customer.
-    fn recipient_keys(&self) -> Vec<String> {
-        let Some(mail) = &self.entry().mail else {
-            return Vec::new();
-        };
-        let has_one_recipient = mail.to.len() == 1 && mail.cc.is_empty();
-        let to = mail.to.iter().skip(usize::from(self.entry().public && has_one_recipient));
-        let further = to.chain(&mail.cc).chain(&mail.bcc).chain(&mail.reply_to);
-        let mut keys = Vec::from_iter(further.map(|mailbox| recipient_key(&mailbox.address)));
-        keys.sort();
-        keys.dedup();
-        // The other keys of an entry need five places.
-        keys.truncate(records::limits::INDEX_KEYS_MAX - 5);
-        keys
-    }
-
     /// Returns the key under which an answer finds this mail. A copy leaves that to its original.
     fn mail_key(&self) -> Option<String> {
         let mail = self.mail.as_ref().filter(|_| self.entry().copied_from.is_empty())?;
@@ -514,6 +507,24 @@ impl EntryRecord {
     }
 }
 
+impl GivenAddress for EntryRecord {
+    fn given_addresses(&self) -> Vec<&str> {
+        let Some(mail) = &self.entry().mail else {
+            return Vec::new();
+        };
+        let recipients = mail.to.iter().chain(&mail.cc).chain(&mail.bcc).chain(&mail.reply_to);
+        recipients.map(|mailbox| mailbox.address.as_str()).collect()
+    }
+
+    fn address_keys(&self) -> Vec<String> {
+        let keys = BTreeSet::from_iter(self.given_addresses().into_iter().map(recipient_key));
+        if keys.len() > RECIPIENT_KEYS_MAX {
+            return vec![MANY_RECIPIENTS_KEY.to_owned()];
+        }
+        Vec::from_iter(keys)
+    }
+}
+
 service_kit::entity!(|record| EntryRecord {
     kind: "ticket_entry",
     id: part_id(&record.ticket_id, record.entry().sequence),
@@ -530,7 +541,7 @@ service_kit::entity!(|record| EntryRecord {
             inbound.and_then(|mail| mail.from.as_ref()).map(|from| sender_key(&from.address)),
             record.owner.is_some().then(|| owner_key(&record.owner_in(&Ticket::default()))),
         ];
-        keys.into_iter().flatten().chain(record.recipient_keys()).collect()
+        keys.into_iter().flatten().chain(record.address_keys()).collect()
     },
 });
 

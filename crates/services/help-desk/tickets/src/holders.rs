@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_api::v1::Refusal;
 use service_kit::block_list::ANONYMOUS_PREFIX;
 use service_kit::{
-    Address, AddressHolder, AddressUse, Entity as _, ListedTicket, Scan, Transaction, contended,
+    Address, AddressHolder, AddressUse, Entity as _, GivenAddress as _, ListedTicket, Scan,
+    Transaction, contended,
 };
-use ticket_records::entities::{recipient_key, sender_key};
+use ticket_records::entities::{received_keys, sender_key};
 
 use crate::Service;
 use crate::lifecycle::tickets_of;
@@ -86,11 +87,21 @@ impl Service {
         address: &str,
     ) -> Result<Vec<AddressHolder>, Refusal> {
         let store = &self.context.store;
-        let mut ticket_ids = BTreeSet::new();
-        for key in [sender_key(address), recipient_key(address)] {
-            let mails = store.scan_cells::<EntryRecord>(Scan::index_key(EntryRecord::KIND, &key));
-            ticket_ids.extend(mails.await?.into_iter().map(|(cell, mail)| (cell, mail.ticket_id)));
+        let mails_with =
+            |key: &str| store.scan_cells::<EntryRecord>(Scan::index_key(EntryRecord::KIND, key));
+        let mut mails = mails_with(&sender_key(address)).await?;
+
+        // Nearly every mail is to one of the company's own addresses. A search reads only the index,
+        // whereas an erasure also finds the mails that are still waiting for their keys.
+        if self.can_receive(address)? {
+            for key in received_keys(address) {
+                let received = mails_with(&key).await?.into_iter();
+                mails
+                    .extend(received.filter(|(_, mail)| mail.given_addresses().contains(&address)));
+            }
         }
+        let ticket_ids =
+            BTreeSet::from_iter(mails.into_iter().map(|(cell, mail)| (cell, mail.ticket_id)));
 
         let mut holders = Vec::new();
         for (cell, id) in ticket_ids {

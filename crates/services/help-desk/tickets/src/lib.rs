@@ -241,6 +241,7 @@ pub fn register(
     context.outlives_former_period::<stored::DraftRecord>(|_| {});
     context.index_addresses::<stored::TicketRecord>();
     context.index_addresses::<stored::ReplyAddress>();
+    context.index_addresses::<stored::EntryRecord>();
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Service::new(context, staff));

@@ -9,13 +9,13 @@ use proto_api::v1::Refusal;
 use requests::errors::is_permanent;
 use serde_json::Value;
 use service_kit::erasures::IdentitySearch;
-use service_kit::mail_fields::is_address;
 use service_kit::{
-    Address, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
+    Address, GivenAddress as _, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
     Stored, Transaction, contended, retry_on_conflict,
 };
 use ticket_records::entities::{
-    Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
+    Dimension, customer_key, envelope_id, owner_key, parts, received_keys, recipient_key,
+    sender_key,
 };
 
 use crate::edit::{Actor, Edit};
@@ -258,11 +258,15 @@ impl Service {
         let store = &self.context.store;
         let address = person.customer.as_str();
         let mut ticket_ids = BTreeSet::from_iter(mails.iter().map(|mail| mail.ticket_id.clone()));
-        if is_address(address) {
-            let scan = Scan::index_key(EntryRecord::KIND, &recipient_key(address));
-            let received = store.scan_values::<EntryRecord>(cell, scan).await?;
-            ticket_ids.extend(received.into_iter().map(|content| content.ticket_id));
+        if self.can_receive(address)? {
+            let keys = received_keys(address);
+            for (_, mail) in self.context.with_address_keys::<EntryRecord>(cell, &keys).await? {
+                if mail.value.given_addresses().contains(&address) {
+                    ticket_ids.insert(mail.value.ticket_id);
+                }
+            }
         }
+
         for id in &ticket_ids {
             // The ticket goes first, because it is found only through its entries.
             self.forget_in_ticket(cell, id, address, None).await?;

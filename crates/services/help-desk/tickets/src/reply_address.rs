@@ -169,7 +169,7 @@ impl Service {
     }
 
     /// Returns true if a normalized address can be a customer's.
-    fn can_receive(&self, address: &str) -> Result<bool, Refusal> {
+    pub(crate) fn can_receive(&self, address: &str) -> Result<bool, Refusal> {
         Ok(is_address(address) && !is_own(address, &self.own_addresses()?))
     }
 
