@@ -20,7 +20,7 @@ use prost::Message as _;
 use proto_api::rpc::decode_response;
 use proto_internal::raft::v1::{ForwardCall, PurgeResponse};
 use records::{Key, Order, Query, Record, Records, Scan};
-use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
+use requests::customer_records::{TOMBSTONE, Tombstone, conversation_tombstone_id, identity_id};
 use storage::archive::{ArchiveError, ArchiveRecord, PAGE_RECORDS_MAX, PageRequest, SearchScope};
 use tokio::time::{Instant, sleep, timeout};
 use types::ids::{AccountId, CellId, ConversationId, CustomerKey, LogIndex};
@@ -52,10 +52,15 @@ fn erased_wall_ms(tombstone: &Record) -> u64 {
     Tombstone::decode(&*tombstone.value).map_or(u64::MAX, |decoded| decoded.erased_wall_ms)
 }
 
-fn is_erased(record: &ArchiveRecord, tombstone: &Record) -> bool {
+fn is_erased(record: &ArchiveRecord, tombstone_id: &str, erased_wall_ms: u64) -> bool {
     let key = std::str::from_utf8(&record.customer).ok().and_then(|key| key.split_once('\0'));
-    key.is_some_and(|(account, customer)| identity_id(account, customer) == tombstone.key.id())
-        && record.opened_wall_ms <= erased_wall_ms(tombstone)
+    let Some(identity) = key.map(|(account, customer)| identity_id(account, customer)) else {
+        return false;
+    };
+    if identity == tombstone_id {
+        return record.opened_wall_ms <= erased_wall_ms;
+    }
+    conversation_tombstone_id(&identity, record.conversation, record.opened_wall_ms) == tombstone_id
 }
 
 /// Returns the hash under which the archive indexes the customer of a tombstone.
@@ -102,10 +107,17 @@ fn find_in_state(
         let key = Key::new(TOMBSTONE, &identity_id(account.as_str(), customer.as_str()));
         records.get(&key).map(|tombstone| erased_wall_ms(&tombstone))
     };
+    let has_own_tombstone = |found: &Conversation| {
+        let identity = identity_id(found.account.as_str(), found.customer.as_str());
+        let id = conversation_tombstone_id(&identity, found.id.index.0, found.created_wall_ms);
+        records.get(&Key::new(TOMBSTONE, &id)).is_some()
+    };
+
     let mut findings = StateFindings::default();
     for found in ended {
-        if erased_ms(&found.account, &found.customer).is_some_and(|ms| found.created_wall_ms <= ms)
-        {
+        let is_customer_erased = erased_ms(&found.account, &found.customer)
+            .is_some_and(|ms| found.created_wall_ms <= ms);
+        if is_customer_erased || has_own_tombstone(found) {
             findings.has_conversations = true;
             findings.unsealed.extend((!found.is_sealed()).then_some(found.id.index));
         }
@@ -316,7 +328,8 @@ impl CellArchive {
             let page = page.map_err(|error| error.to_string())?;
             findings.unreadable.extend(page.damaged.iter().map(|damaged| damaged.conversation));
             for record in &page.records {
-                if is_erased(record, tombstone) && findings.erased.len() < REWRITE_CONVERSATIONS_MAX
+                if is_erased(record, tombstone.key.id(), erased_wall_ms(tombstone))
+                    && findings.erased.len() < REWRITE_CONVERSATIONS_MAX
                 {
                     findings.erased.insert(record.conversation, record.sealed);
                 }
@@ -369,6 +382,28 @@ impl NodeArchive {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tombstone_of_one_conversation_finds_it_by_its_customer_and_spares_the_others() {
+        let identity = identity_id("mail", "form@example.com");
+        let id = conversation_tombstone_id(&identity, 7, 100);
+        assert_eq!(id[..16], identity[..16]);
+
+        let record = |conversation: u64, opened_wall_ms: u64| ArchiveRecord {
+            cell: 1,
+            sealed: 9,
+            conversation,
+            customer: "mail\0form@example.com".into(),
+            agents: Vec::new(),
+            opened_wall_ms,
+            closed_wall_ms: 200,
+            blob: Vec::new().into(),
+        };
+        assert!(is_erased(&record(7, 100), &id, 300));
+        assert!(!is_erased(&record(8, 100), &id, 300));
+        assert!(!is_erased(&record(7, 101), &id, 300));
+        assert!(is_erased(&record(8, 100), &identity, 300));
+    }
 
     #[test]
     fn idle_record_stays_if_its_customer_has_returned() {

@@ -10,7 +10,9 @@ use prost::Message as _;
 use proto_api::v1::{Principal, Refusal};
 use records::{Key, Records};
 use requests::customer_access::is_anonymous;
-use requests::customer_records::{IDENTITY, RoutingFacts, TOMBSTONE, Tombstone, identity_id};
+use requests::customer_records::{
+    IDENTITY, RoutingFacts, TOMBSTONE, Tombstone, conversation_tombstone_id, identity_id,
+};
 use requests::disk_room::anonymous_quota_bytes;
 use requests::errors::disks_full;
 use requests::visibility::UNPROVEN_PREFIX;
@@ -34,11 +36,21 @@ fn erased_wall_ms(records: &Records, identity: Identity<'_>) -> Option<u64> {
     Some(Tombstone::decode(&*found.value).map_or(u64::MAX, |it| it.erased_wall_ms))
 }
 
-/// Returns true if a conversation has ended and was opened before its customer was erased.
+/// Returns true if a conversation has ended, and was opened before its customer was erased or has a
+/// tombstone of its own.
 pub(crate) fn is_erased(records: &Records, found: &Conversation) -> bool {
-    found.phase.is_over()
-        && erased_wall_ms(records, (&found.account, &found.customer))
+    let identity = (&found.account, &found.customer);
+    let has_own_tombstone = || {
+        key(records, TOMBSTONE, identity).is_some_and(|key| {
+            let id = conversation_tombstone_id(key.id(), found.id.index.0, found.created_wall_ms);
+            records.get(&Key::new(TOMBSTONE, &id)).is_some()
+        })
+    };
+    let is_customer_erased = || {
+        erased_wall_ms(records, identity)
             .is_some_and(|erased_ms| found.created_wall_ms <= erased_ms)
+    };
+    found.phase.is_over() && (is_customer_erased() || has_own_tombstone())
 }
 
 /// Returns when a customer was last erased in a cell, in Unix milliseconds.

@@ -6,7 +6,7 @@ use ring::digest;
 /// cell, under [`identity_id`], and its value can be decoded as [`RoutingFacts`].
 pub const IDENTITY: &str = "customer_identity";
 /// The kind of a [`Tombstone`]. Every cell that may hold the identity's conversations has one,
-/// under [`identity_id`].
+/// under [`identity_id`]. One that erases a single conversation is under [`conversation_tombstone_id`].
 pub const TOMBSTONE: &str = "customer_tombstone";
 
 /// The fields of an [`IDENTITY`] record that routing uses.
@@ -35,4 +35,13 @@ pub fn identity_id(account: &str, customer: &str) -> String {
     let bytes = hash.as_ref().iter().take(16);
     let number = bytes.fold(0, |number: u128, byte| number << 8 | u128::from(*byte));
     format!("{number:032x}")
+}
+
+/// Returns the ID of the tombstone that erases only one conversation of the identity with this
+/// [`identity_id`]. It starts like that ID, because the archive finds conversations by this prefix.
+///
+/// The time tells apart the conversations that have the same log index in two clusters.
+pub fn conversation_tombstone_id(identity: &str, index: u64, opened_wall_ms: u64) -> String {
+    let own = identity_id(identity, &format!("{index}/{opened_wall_ms}"));
+    identity.chars().take(16).chain(own.chars().take(16)).collect()
 }

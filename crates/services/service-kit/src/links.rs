@@ -15,7 +15,7 @@ use requests::errors::not_leader;
 
 use crate::endings::Repeater;
 use crate::portable::Portable;
-use crate::{Redaction, Registry};
+use crate::{Redaction, Registry, SingleRequest};
 
 mod calls;
 mod channels;
@@ -710,6 +710,13 @@ pub enum AddressUse {
     Confirmed,
     /// They have given it without proof, or the identity is shared with another address's owner.
     Unconfirmed,
+    /// Several people share the identity, and one of its requests has the address.
+    Request {
+        /// See [`SingleRequest::stand_in`].
+        stand_in: Address,
+        /// True if the request's author has proven the address.
+        is_confirmed: bool,
+    },
     /// The address has sent or received mail in the identity's ticket with this ID.
     Participant(String),
 }
@@ -757,6 +764,25 @@ pub trait PersonalData: Send + Sync {
     /// Deletes the stored data. This is idempotent, and runs within
     /// [`Store::read_write_after_barriers`](crate::Store::read_write_after_barriers).
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
+
+    /// Returns the request of a ticket, if this service owns the ticket.
+    async fn find_request(&self, _ticket_id: &str) -> Result<Option<SingleRequest>, Refusal> {
+        Ok(None)
+    }
+
+    /// Like [`Self::export`], for one request. A service needs this and [`Self::erase_request`] only if
+    /// it finds a request's records by their customer.
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
+        self.export(&request.conversations_only()).await
+    }
+
+    /// Like [`Self::erase`], for one request.
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        self.erase(&request.conversations_only()).await
+    }
 
     /// Removes a redaction's secrets from whatever can repeat or quote a message. `subject` has only
     /// the conversations of the redacted tickets. This is idempotent.

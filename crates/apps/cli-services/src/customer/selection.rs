@@ -88,6 +88,9 @@ fn describe_match(found: &api::CustomerMatch) -> String {
     if !found.name.is_empty() {
         text += &format!(" {:?}", found.name);
     }
+    if found.single_request {
+        text += "; only this request";
+    }
     text += &format!("; conversations: {}\n", found.conversation_count);
     for ticket in &found.tickets {
         text += &format!("    {} {:?}\n", ticket.ticket_id, ticket.subject);
@@ -104,6 +107,7 @@ impl Selection {
     }
 
     /// Returns an argument for each match that is not included, which names it without the address.
+    /// A single request has none, because its identity would also name other people's requests.
     pub(super) fn left_out(&self) -> Vec<String> {
         let name = |found: &api::CustomerMatch| match found.identities.first() {
             Some(first) if found.customer_id.is_empty() => {
@@ -111,7 +115,8 @@ impl Selection {
             }
             _ => found.customer_id.clone(),
         };
-        self.listed.matches.iter().filter(|found| !self.includes(found)).map(name).collect()
+        let left = self.listed.matches.iter().filter(|found| !self.includes(found));
+        left.filter(|found| !found.single_request).map(name).collect()
     }
 
     /// Lists the matches that are included, such as `erased`, and then those that are not.
@@ -158,6 +163,7 @@ mod tests {
             found("b", "", false),
             found("c", "", false),
             found("d", "cus_1", false),
+            api::CustomerMatch { single_request: true, ..found("e", "", false) },
         ];
         assert_eq!(selection.left_out(), ["web:anonymous:c", "cus_1"]);
     }

@@ -78,6 +78,7 @@ function MatchCard({ match, children }) {
     <ul class="profile-list">${match.identities.map((identity) => html`<${IdentityRow} identity=${identity} />`)}</ul>
     <div class="sm">
       ${match.tickets.map(({ ticketId, subject }) => html`<p class="clip"><span class="muted">${ticketId}</span> ${plain(subject)}</p>`)}
+      ${match.singleRequest && html`<p class="muted">${t("matchSingleRequest")}</p>`}
       ${match.hasMoreTickets && html`<p class="muted">${t("matchMoreTickets")}</p>`}
       <p class="muted">${t("matchConversations", { number: match.conversationCount })}</p>
     </div>

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, AddressHolder, AddressUse, ChannelInfo, Channels, CodeMessage, DataSubject, Entity,
-    OutboxMessage, PersonalData, Redaction, Scan, SendingMailbox, Stored, Transaction, not_allowed,
+    OutboxMessage, PersonalData, Redaction, Scan, SendingMailbox, SingleRequest, Stored,
+    Transaction, not_allowed,
 };
 
 use crate::masking::{mask_mail, mask_text};
@@ -355,6 +356,18 @@ impl PersonalData for Service {
             writes.delete::<Contact>(&id).delete::<Usage>(&id);
             writes.delete::<Alias>(&id).delete::<Synonym>(&id);
             self.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        let scan = of_identity::<Queued>(&request.customer);
+        for (cell, queued) in self.context.store.scan_cells::<Queued>(scan).await? {
+            if queued.continued_ticket().is_some_and(|id| request.covers(id)) {
+                let mut writes = Transaction::default();
+                writes.delete::<Queued>(&queued.id());
+                self.commit(cell, writes).await?;
+            }
         }
         Ok(())
     }

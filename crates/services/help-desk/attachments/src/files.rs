@@ -9,8 +9,8 @@ use requests::errors::{exhausted, field_invalid, is_permanent, not_found, refusa
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
-    PersonalData, Redaction, Scan, SmallFile, Snapshot, Stored, Transaction, contended,
-    not_allowed, retry_on_conflict,
+    PersonalData, Redaction, Scan, SingleRequest, SmallFile, Snapshot, Stored, Transaction,
+    contended, not_allowed, retry_on_conflict,
 };
 use types::routing_config::Residency;
 
@@ -581,21 +581,45 @@ impl Files for Attachments {
     }
 }
 
-#[async_trait::async_trait]
-impl PersonalData for Attachments {
-    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let owner = model::owner_hash(&subject.identity);
+impl Attachments {
+    /// Exports a customer's files, or only those of one request.
+    async fn export_files(
+        &self,
+        customer: &Address,
+        only: Option<&SingleRequest>,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let owner = model::owner_hash(customer);
+        let is_wanted = |file: &File| {
+            only.is_none_or(|request| file.ticket_ids.iter().any(|id| request.covers(id)))
+        };
+
         let mut exported = Vec::new();
         for cell in self.context.store.cells() {
             let owned = self.owned(cell, &owner).await?.into_iter();
-            for file in owned.filter(|file| self.is_available(&file.value)) {
+            for file in
+                owned.filter(|file| self.is_available(&file.value) && is_wanted(&file.value))
+            {
                 let mut value = crate::routes::to_json(&file.value.to_attachment());
-                let url = self.url(&subject.identity, &file.value.sha256, EXPORT_URL_MS)?;
-                value["url"] = json!(url);
+                value["url"] = json!(self.url(customer, &file.value.sha256, EXPORT_URL_MS)?);
                 exported.push((File::KIND, value));
             }
         }
         Ok(exported)
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Attachments {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        self.export_files(&subject.identity, None).await
+    }
+
+    /// A request's files are erased when its tickets release them.
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        self.export_files(&request.customer, Some(request)).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

@@ -135,7 +135,12 @@ impl Job for Eraser {
 impl Service {
     /// Returns the cell for the job of an identity that has no profile.
     pub(crate) fn erasure_cell(&self, identity: &Address) -> Result<u32, Refusal> {
-        let cell = self.context.cluster.account_cells(&identity.account)?.first().copied();
+        let cluster = &self.context.cluster;
+        let cell = match service_kit::SingleRequest::ticket_of(identity) {
+            // A stand-in has nothing personal, so no residency applies to it.
+            Some(_) => cluster.first_cell(),
+            None => cluster.account_cells(&identity.account)?.first().copied(),
+        };
         cell.ok_or_else(|| internal("the cluster has no cell"))
     }
 
@@ -193,6 +198,13 @@ impl Service {
 
     /// Erases a job's identities, and drops them from the job unless one has a new conversation.
     async fn run_pass(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
+        let first = job.value.identities.first().map(ErasedIdentity::identity).unwrap_or_default();
+        if service_kit::SingleRequest::ticket_of(&first).is_some() {
+            Box::pin(self.erase_request(cell, &first)).await?;
+            job.value.identities.clear();
+            return self.save_job(cell, job, Transaction::default()).await;
+        }
+
         for cleared in Box::pin(self.erase_identities(cell, job)).await? {
             let identity = cleared.subject.identity;
             // The open ones come first, so that one that ends in between is not missed.
@@ -265,7 +277,7 @@ impl Service {
         Ok(Cleared { subject, erased_wall_ms: latest_ms.max(opened_ms) })
     }
 
-    async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
+    pub(crate) async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
         let request = EndConversationRequest {
             conversation_id: open.conversation_id.clone(),
             request_id: self.context.env.random.uuid(),

@@ -190,6 +190,13 @@ async fn export(
     service.add_conversations(&identities, request, &mut response).await?;
     if request.page_token.is_empty() {
         let mut records = service.records(&profiles, &identities).await?;
+        for found in &matches.requests {
+            response.conversations.extend(service.conversations_in(&found.request).await?);
+            for (kind, value) in service.export_request(&found.request).await? {
+                records.entry(kind).or_default().push(value);
+            }
+        }
+
         let services = service.personal_data();
         let kinds =
             Vec::from_iter(services.iter().flat_map(|other| other.internal_kinds()).copied());

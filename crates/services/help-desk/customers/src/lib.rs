@@ -15,6 +15,7 @@
 //! | `matches` | Everyone who has an address. |
 //! | `export`, `privacy` | The export, and the request to erase. |
 //! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
+//! | `single_requests` | The export and the erasure of one request of an identity that several people share. |
 //! | `repair` | Changes that a restore has kept only in one cell. |
 //! | `respell` | Stored identities that lack the form of their account. |
 //! | `portable` | Profiles in the imports and exports of a whole help desk. |
@@ -47,6 +48,7 @@ mod restored;
 mod search;
 #[cfg(test)]
 mod service_test;
+mod single_requests;
 
 use std::sync::Arc;
 

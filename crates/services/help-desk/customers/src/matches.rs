@@ -1,12 +1,13 @@
 //! Finds everyone who has an email address or a phone number, for a search, an export or an erasure.
 //!
 //! A [`Match`] is confirmed if the address is its ID on some account, or if its customer has proven
-//! the address. The addresses of confirmed matches lead to further ones.
+//! the address. The addresses of confirmed matches lead to further ones. Of an identity that several
+//! people share, only the requests with the address match.
 //!
 //! Invariant: an address leads to the visitors who gave it, but a visitor never leads to their
 //! address. Whoever persuades its owner to follow a link could otherwise export or erase their mail.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::try_join_all;
@@ -22,6 +23,7 @@ use service_kit::{
 
 use crate::model::hash_of;
 use crate::privacy::Target;
+use crate::single_requests::RequestMatch;
 use crate::stored::Profile;
 use crate::{Service, v1};
 
@@ -104,6 +106,10 @@ impl Match {
 pub(crate) struct Matches {
     /// The confirmed ones come first, starting with the customer that the request names.
     pub(crate) all: Vec<Match>,
+    /// The requests of shared identities that are not in `all`.
+    pub(crate) requests: Vec<RequestMatch>,
+    /// The stand-ins of the requests that have one of the addresses, and whether it is confirmed.
+    stand_ins: BTreeMap<Address, bool>,
     /// The addresses that were followed.
     pub(crate) addresses: BTreeSet<String>,
     /// The identities of `all`, in every spelling.
@@ -227,8 +233,13 @@ impl Service {
         let on_account = |account: String| Address { account, customer: address.to_owned() };
         let account = holders.first().map(|holder| holder.identity.account.clone());
         let mut confirmed = BTreeSet::new();
+        let mut shared = BTreeSet::new();
         for AddressHolder { identity, usage } in holders {
             match usage {
+                AddressUse::Request { stand_in, is_confirmed } => {
+                    *matches.stand_ins.entry(stand_in).or_default() |= is_confirmed;
+                    shared.insert(identity);
+                }
                 AddressUse::Confirmed => drop(confirmed.insert(identity)),
                 AddressUse::Unconfirmed => unconfirmed.push(identity),
                 AddressUse::Participant(ticket_id) => {
@@ -237,6 +248,8 @@ impl Service {
                 }
             }
         }
+        // The pre-chat form also names a shared browser, which must not be offered as a whole.
+        unconfirmed.retain(|identity| !shared.contains(identity));
         for found in self.matches_for(confirmed).await? {
             self.add_match(matches, found);
         }
@@ -288,10 +301,35 @@ impl Service {
         while let Some(address) = next.take().or_else(|| self.next_address(&matches)) {
             unconfirmed.extend(Box::pin(self.follow(&mut matches, &address)).await?);
         }
+        matches.requests = Box::pin(self.requests_in(&matches)).await?;
         for found in self.matches_for(unconfirmed).await? {
             self.add_match(&mut matches, Match { is_confirmed: false, ..found });
         }
         Ok(matches)
+    }
+
+    /// Returns the requests that have a followed address, apart from those that another match covers.
+    async fn requests_in(&self, matches: &Matches) -> Result<Vec<RequestMatch>, Refusal> {
+        let mut reads = Vec::new();
+        for (stand_in, &is_confirmed) in &matches.stand_ins {
+            reads.push(async move {
+                let found = self.request_of(stand_in).await?;
+                let stand_in = stand_in.clone();
+                Ok::<_, Refusal>(found.map(|(request, _)| RequestMatch {
+                    stand_in,
+                    request,
+                    is_confirmed,
+                }))
+            });
+        }
+        let all: Vec<_> = stream::iter(reads).buffered(CONCURRENT_MATCHES).try_collect().await?;
+        let all = Vec::from_iter(all.into_iter().flatten());
+
+        let is_covered = |found: &RequestMatch| {
+            matches.covered.contains(&found.request.customer)
+                || all.iter().any(|other| found.is_part_of(other))
+        };
+        Ok(all.iter().filter(|found| !is_covered(found)).cloned().collect())
     }
 
     /// Like [`Self::matches`], without the unconfirmed ones that `match_ids` does not name.
@@ -303,7 +341,8 @@ impl Service {
     ) -> Result<Matches, Refusal> {
         let mut matches = Box::pin(self.matches(target, call)).await?;
         let known = BTreeSet::from_iter(matches.all.iter().flat_map(Match::identities));
-        let known = BTreeSet::from_iter(known.iter().map(hash_of));
+        let mut known = BTreeSet::from_iter(known.iter().map(hash_of));
+        known.extend(matches.requests.iter().map(RequestMatch::id));
         for id in match_ids.iter().filter(|id| !known.contains(*id)) {
             // An earlier attempt of the request can have erased it.
             let cells = self.context.store.cells().into_iter();
@@ -316,6 +355,7 @@ impl Service {
         }
         let is_chosen = |identity: &Address| match_ids.contains(&hash_of(identity));
         matches.all.retain(|found| found.is_confirmed || found.identities().iter().any(is_chosen));
+        matches.requests.retain(|found| found.is_confirmed || is_chosen(&found.stand_in));
         Ok(matches)
     }
 
@@ -348,6 +388,7 @@ impl Service {
             tickets: listed.collect(),
             has_more_tickets: tickets.len() > tickets_max,
             conversation_count: 0,
+            single_request: false,
         })
     }
 
@@ -381,7 +422,7 @@ impl Service {
             if matches!(usage, AddressUse::Participant(_)) {
                 address.clone_into(&mut identity.customer);
             }
-            let is_confirmed = usage != AddressUse::Unconfirmed;
+            let is_confirmed = matches!(usage, AddressUse::Confirmed | AddressUse::Participant(_));
             found.push(Match { is_confirmed, ..self.match_for(identity).await? });
         }
 
@@ -421,7 +462,10 @@ async fn list(
 
     let listed = matches.all.iter().filter(|found| found.is_listed);
     let reads = Vec::from_iter(listed.map(|found| service.describe_fully(found)));
-    let described = stream::iter(reads).buffered(CONCURRENT_MATCHES).try_collect().await?;
+    let mut described: Vec<v1::CustomerMatch> =
+        stream::iter(reads).buffered(CONCURRENT_MATCHES).try_collect().await?;
+    described.extend(matches.requests.iter().map(RequestMatch::describe));
+    described.sort_by_key(|found| !found.confirmed);
 
     let confirmed = matches.all.iter().filter(|found| found.is_confirmed);
     let erased = BTreeSet::from_iter(confirmed.flat_map(|found| service.spellings_in(found)));

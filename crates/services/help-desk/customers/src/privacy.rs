@@ -25,6 +25,7 @@ use service_kit::{
     principal,
 };
 use tokio::time::{Instant, timeout_at};
+use types::version::VERSION_11;
 
 use crate::directory::{busy, within_lease};
 use crate::history::{PAGE, ended_request, open_request};
@@ -330,13 +331,25 @@ impl Service {
             identities -= u32::from(!has_data.contains(&true));
         }
 
+        // An older node would neither erase a single request nor heed its tombstones.
+        if !matches.requests.is_empty() && self.context.cluster.cluster_version() < VERSION_11 {
+            return Err(not_allowed(
+                "the address has a request in a shared browser or from a contact form; finalize \
+                 the upgrade before you erase it",
+            ));
+        }
+        let stand_ins = matches.requests.iter().map(|found| found.stand_in.clone());
+        let stand_ins = Vec::from_iter(stand_ins.map(Match::of_identity));
+        identities += stand_ins.len() as u32;
+
         let mut all = matches.all.iter();
         let named = if matches!(target, Target::Address(_)) { None } else { all.next() };
         // A job removes its addresses from the visitors, whom a repeat would then no longer find.
         let has_address = |found: &&Match| {
             found.identities().iter().any(|identity| self.address_in(identity).is_some())
         };
-        let (later, first): (Vec<&Match>, Vec<&Match>) = all.partition(has_address);
+        let (later, mut first): (Vec<&Match>, Vec<&Match>) = all.partition(has_address);
+        first.extend(&stand_ins);
         let mut awaited = Vec::new();
         for wave in [first, later] {
             let mut starts = Vec::new();

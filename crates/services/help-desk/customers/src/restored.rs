@@ -144,6 +144,7 @@ impl Service {
         let mut jobs = Vec::new();
         for (hash, identity) in std::mem::take(&mut search.found) {
             if let Some(&erased_wall_ms) = recent.get(&hash)
+                && service_kit::SingleRequest::ticket_of(&identity).is_none()
                 && self.has_returned(&identity, erased_wall_ms).await?
             {
                 continue;

@@ -17,7 +17,7 @@ use requests::errors::{is_transient, outcome_unknown};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS, Job,
+    Address, SingleRequest, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS, Job,
     MINUTE_MS, Next, PersonalData, Redaction, Scan, Snapshot, Stored, Transaction, locales,
 };
 
@@ -328,6 +328,27 @@ impl PersonalData for Service {
             let mut writes = Transaction::default();
             writes.delete::<Affected>(&found.id());
             self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let identity = request.customer.clone();
+        let mut all = self.export(&DataSubject { identity, ..DataSubject::default() }).await?;
+        all.retain(|(_, value)| request.is_named_in(value));
+        Ok(all)
+    }
+
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        for (cell, found) in self.records_of(&request.customer).await? {
+            if request.covers(&found.conversation_id) {
+                let mut writes = Transaction::default();
+                writes.delete::<Affected>(&found.id());
+                self.context.store.commit(cell, writes).await?;
+            }
         }
         Ok(())
     }

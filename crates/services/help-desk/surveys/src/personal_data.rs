@@ -4,7 +4,9 @@
 
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, Transaction};
+use service_kit::{
+    DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest, Transaction,
+};
 
 use crate::Surveys;
 use crate::stored::{QuietPeriod, Step, Survey, Task};
@@ -33,20 +35,48 @@ fn erase_survey(survey: &Survey, writes: &mut Transaction) {
     });
 }
 
+fn exported((_, survey): (u32, Survey)) -> (&'static str, Value) {
+    let value = json!({
+        "surveyId": survey.id, "answeredWallMs": survey.answered_wall_ms, "score": survey.score,
+        "speed": survey.speed, "resolution": survey.resolution, "attitude": survey.attitude,
+        "comment": survey.comment,
+    });
+    (Survey::KIND, value)
+}
+
+impl Surveys {
+    /// Returns the surveys about a request, each with its cell.
+    async fn about_request(&self, request: &SingleRequest) -> Result<Vec<(u32, Survey)>, Refusal> {
+        let scan = Scan::index_key(Survey::KIND, &request.customer.index_key());
+        let mut surveys = self.context.store.scan_cells::<Survey>(scan).await?;
+        surveys.retain(|(_, survey)| request.covers(&survey.id));
+        Ok(surveys)
+    }
+}
+
 #[async_trait::async_trait]
 impl PersonalData for Surveys {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let scan = Scan::index_key(Survey::KIND, &subject.identity.index_key());
-        let mut exported = Vec::new();
-        for (_, survey) in self.context.store.scan_cells::<Survey>(scan).await? {
-            let value = json!({
-                "surveyId": survey.id, "answeredWallMs": survey.answered_wall_ms, "score": survey.score,
-                "speed": survey.speed, "resolution": survey.resolution, "attitude": survey.attitude,
-                "comment": survey.comment,
-            });
-            exported.push((Survey::KIND, value));
+        let surveys = self.context.store.scan_cells::<Survey>(scan).await?;
+        Ok(surveys.into_iter().map(exported).collect())
+    }
+
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        Ok(self.about_request(request).await?.into_iter().map(exported).collect())
+    }
+
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        for (cell, survey) in self.about_request(request).await? {
+            let mut writes = Transaction::default();
+            erase_survey(&survey, &mut writes);
+            writes.use_reserve();
+            self.context.store.commit(cell, writes).await?;
         }
-        Ok(exported)
+        Ok(())
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

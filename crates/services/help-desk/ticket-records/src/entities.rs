@@ -383,6 +383,11 @@ impl TicketRecord {
         !self.shows_customer && self.exchange().customer_sequence != 0
     }
 
+    /// Returns true if an erasure has taken its address, and its customer has not given it another.
+    pub fn has_lost_address(&self) -> bool {
+        self.has_erased_address && self.ticket().reply_email.is_empty()
+    }
+
     /// Returns true if an inbound mail has started it.
     pub fn began_with_mail(&self) -> bool {
         self.routing().thread.starts_with("mail:")

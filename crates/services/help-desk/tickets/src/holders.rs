@@ -2,7 +2,7 @@
 //!
 //! A widget's customer gives an address for the answers, and a mail names its participants.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto_api::v1::Refusal;
 use service_kit::block_list::ANONYMOUS_PREFIX;
@@ -14,8 +14,18 @@ use ticket_records::entities::{received_keys, sender_key};
 
 use crate::Service;
 use crate::lifecycle::tickets_of;
+use crate::single_requests::stand_in_for;
 use crate::stored::{EntryRecord, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerEmail, Reach};
+
+/// Returns true if a ticket's customer has sent a mail in the name of `author`, as a contact form does.
+/// The copy from another author's merged ticket is not public.
+fn is_sent_for(content: &EntryRecord, customer: &str, author: &str) -> bool {
+    let entry = content.entry();
+    let mail = entry.mail.as_ref().filter(|mail| mail.sender() == customer);
+    let reply_to = mail.and_then(|mail| mail.reply_to.as_ref());
+    entry.public && reply_to.is_some_and(|named| named.address == author)
+}
 
 impl Service {
     /// Returns up to `limit` of an identity's tickets.
@@ -55,61 +65,86 @@ impl Service {
 
         let mut holders = Vec::new();
         for (identity, is_confirmed) in confirmations {
-            let is_owner = is_confirmed && !self.is_shared(&identity, address).await?;
-            let usage = if is_owner { AddressUse::Confirmed } else { AddressUse::Unconfirmed };
-            holders.push(AddressHolder { identity, usage });
+            for usage in self.uses_by(&identity, address, is_confirmed).await? {
+                holders.push(AddressHolder { identity: identity.clone(), usage });
+            }
         }
         Ok(holders)
     }
 
-    /// Returns true if an anonymous visitor has a ticket with another address. Such an identity is a
-    /// browser, which two people may have used.
-    async fn is_shared(&self, identity: &Address, address: &str) -> Result<bool, Refusal> {
-        if !identity.customer.starts_with(ANONYMOUS_PREFIX) {
-            return Ok(false);
-        }
-        for cell in self.cells_of(identity)? {
-            let own = self.context.store.scan_values::<TicketRecord>(cell, tickets_of(identity));
-            let is_other = |record: &TicketRecord| {
-                let given = record.ticket().reply_email.as_str();
-                !given.is_empty() && given != address
-            };
-            if own.await?.iter().any(is_other) {
-                return Ok(true);
+    /// Returns what of a visitor's data belongs to an address that they have given.
+    async fn uses_by(
+        &self,
+        identity: &Address,
+        address: &str,
+        is_confirmed: bool,
+    ) -> Result<Vec<AddressUse>, Refusal> {
+        // An anonymous visitor is a browser, which two people may have used.
+        let mut tickets = Vec::new();
+        if identity.customer.starts_with(ANONYMOUS_PREFIX) {
+            for cell in self.cells_of(identity)? {
+                let own =
+                    self.context.store.scan_values::<TicketRecord>(cell, tickets_of(identity));
+                tickets.extend(own.await?);
             }
         }
-        Ok(false)
+        let has_other_address = |record: &TicketRecord| {
+            let given = record.ticket().reply_email.as_str();
+            given != address && (!given.is_empty() || record.has_erased_address)
+        };
+        let is_shared = tickets.iter().any(has_other_address);
+        if is_confirmed && !is_shared {
+            return Ok(vec![AddressUse::Confirmed]);
+        }
+
+        tickets.retain(|record| is_shared && record.ticket().reply_email == address);
+        if tickets.is_empty() {
+            return Ok(vec![AddressUse::Unconfirmed]);
+        }
+        let request = |record: &TicketRecord| AddressUse::Request {
+            stand_in: stand_in_for(record),
+            is_confirmed,
+        };
+        Ok(tickets.iter().map(request).collect())
     }
 
-    /// Returns the other customers in whose tickets an address has sent or received mail.
+    /// Returns the other customers in whose tickets an address has sent or received mail, and their
+    /// requests that name it as the author.
     pub(crate) async fn correspondents_of(
         &self,
         address: &str,
     ) -> Result<Vec<AddressHolder>, Refusal> {
         let store = &self.context.store;
-        let mails_with =
-            |key: &str| store.scan_cells::<EntryRecord>(Scan::index_key(EntryRecord::KIND, key));
-        let mut mails = mails_with(&sender_key(address)).await?;
+        let scan_of = |key: &str| Scan::index_key(EntryRecord::KIND, key);
+        let mut mails = store.scan_cells::<EntryRecord>(scan_of(&sender_key(address))).await?;
 
         // Nearly every mail is to one of the company's own addresses. A search reads only the index,
         // whereas an erasure also finds the mails that are still waiting for their keys.
         if self.can_receive(address)? {
             for key in received_keys(address) {
-                let received = mails_with(&key).await?.into_iter();
+                let received = store.scan_cells::<EntryRecord>(scan_of(&key)).await?.into_iter();
                 mails
                     .extend(received.filter(|(_, mail)| mail.given_addresses().contains(&address)));
             }
         }
-        let ticket_ids =
-            BTreeSet::from_iter(mails.into_iter().map(|(cell, mail)| (cell, mail.ticket_id)));
+        let mut by_ticket: BTreeMap<(u32, String), Vec<EntryRecord>> = BTreeMap::new();
+        for (cell, mail) in mails {
+            by_ticket.entry((cell, mail.ticket_id.clone())).or_default().push(mail);
+        }
 
         let mut holders = Vec::new();
-        for (cell, id) in ticket_ids {
+        for ((cell, id), mails) in by_ticket {
             let found = store.get::<TicketRecord>(cell, &id).await?;
-            let identity = found.map(|found| found.value.ticket().identity());
-            if let Some(identity) = identity.filter(|identity| identity.customer != address) {
-                holders.push(AddressHolder { identity, usage: AddressUse::Participant(id) });
+            let Some(found) = found.filter(|found| found.value.ticket().customer != address) else {
+                continue;
+            };
+            let identity = found.value.ticket().identity();
+            if mails.iter().any(|mail| is_sent_for(mail, &identity.customer, address)) {
+                let stand_in = stand_in_for(&found.value);
+                let usage = AddressUse::Request { stand_in, is_confirmed: false };
+                holders.push(AddressHolder { identity: identity.clone(), usage });
             }
+            holders.push(AddressHolder { identity, usage: AddressUse::Participant(id) });
         }
         Ok(holders)
     }
@@ -136,7 +171,7 @@ impl Service {
         }
 
         for (cell, found) in self.context.with_address::<TicketRecord>(address).await? {
-            let mut record = found.value.clone();
+            let mut record = TicketRecord { has_erased_address: true, ..found.value.clone() };
             let ticket = record.ticket.get_or_insert_default();
             ticket.reach_at(&CustomerEmail::default());
             // A ticket that has left the widget still has the address.

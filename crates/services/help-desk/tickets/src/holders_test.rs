@@ -1,6 +1,6 @@
 //! Tests who holds an address, and what they keep when it is erased.
 
-use service_kit::{AddressUse, DataSubject, MailAddress, PersonalData as _};
+use service_kit::{AddressUse, DataSubject, MailAddress, PersonalData as _, SingleRequest};
 
 use crate::customer_test::{ann, leave_message};
 use crate::edit::Actor;
@@ -10,7 +10,7 @@ use crate::v1::{GetMyEmailRequest, Reach, SetMyEmailRequest};
 
 const JO: &str = "jo@example.com";
 
-async fn add_confirmed_ticket(fixture: &Fixture, customer: &str, address: &str) {
+async fn add_confirmed_ticket(fixture: &Fixture, customer: &str, address: &str) -> String {
     let id = fixture.requested("web-us", customer).await;
     let confirmed = fixture.service.change_as(Actor::system(), &id, |edit| {
         edit.ticket.set_reach(Reach::Email);
@@ -18,25 +18,34 @@ async fn add_confirmed_ticket(fixture: &Fixture, customer: &str, address: &str) 
         Ok(true)
     });
     confirmed.await.unwrap();
+    id
 }
 
 #[tokio::test(start_paused = true)]
-async fn browser_with_two_addresses_is_no_confirmed_holder_of_either() {
+async fn browser_with_two_addresses_holds_each_only_in_its_own_requests() {
     let fixture = Fixture::start();
     add_confirmed_ticket(&fixture, "anonymous:alone", JO).await;
+    let mut ids = Vec::new();
     for customer in ["anonymous:shared", "signed-in"] {
-        add_confirmed_ticket(&fixture, customer, JO).await;
+        ids.push(add_confirmed_ticket(&fixture, customer, JO).await);
         add_confirmed_ticket(&fixture, customer, "bob@example.com").await;
     }
+    let created_wall_ms = fixture.ticket(&ids[0]).await.created_wall_ms;
+    let stand_in = SingleRequest::stand_in(&ids[0], created_wall_ms);
+    let request = AddressUse::Request { stand_in, is_confirmed: true };
 
-    let holders = fixture.service.holders(JO).await.unwrap();
-    let found = holders.iter().map(|holder| (holder.identity.customer.as_str(), &holder.usage));
-    let expected = [
-        ("anonymous:alone", &AddressUse::Confirmed),
-        ("anonymous:shared", &AddressUse::Unconfirmed),
-        ("signed-in", &AddressUse::Confirmed),
-    ];
-    assert_eq!(Vec::from_iter(found), expected);
+    // Bob's ticket stays his once it has lost its address.
+    for _ in 0..2 {
+        let holders = fixture.service.holders(JO).await.unwrap();
+        let found = holders.iter().map(|holder| (holder.identity.customer.as_str(), &holder.usage));
+        let expected = [
+            ("anonymous:alone", &AddressUse::Confirmed),
+            ("anonymous:shared", &request),
+            ("signed-in", &AddressUse::Confirmed),
+        ];
+        assert_eq!(Vec::from_iter(found), expected);
+        fixture.service.forget("bob@example.com").await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -162,6 +162,7 @@ mod seen_test;
 mod service_test;
 mod settings;
 mod signatures;
+mod single_requests;
 mod sla;
 #[cfg(test)]
 mod sla_test;

@@ -10,7 +10,7 @@ use requests::errors::is_permanent;
 use serde_json::Value;
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, GivenAddress as _, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
+    Address, SingleRequest, GivenAddress as _, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
     Stored, Transaction, contended, retry_on_conflict,
 };
 use ticket_records::entities::{
@@ -20,6 +20,7 @@ use ticket_records::entities::{
 
 use crate::edit::{Actor, Edit};
 use crate::personal_export::{INTERNAL_ENTRY, INTERNAL_TICKET};
+use crate::single_requests::stand_in_for;
 use crate::sla::plan_import;
 use crate::stored::{
     DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
@@ -124,7 +125,7 @@ impl Service {
 
     /// Deletes a ticket with its parts, unless it has changed. The ticket goes last, so that an
     /// interrupted deletion is found again.
-    async fn delete(
+    pub(crate) async fn delete(
         &self,
         cell: u32,
         found: &Stored<TicketRecord>,
@@ -310,7 +311,7 @@ impl Service {
 
     /// Deletes a participant's mail with its previews, and the files that no other entry has. The
     /// files go first, so that an interrupted deletion finds them again.
-    async fn erase_mail(&self, cell: u32, mail: &EntryRecord) -> Result<(), Refusal> {
+    pub(crate) async fn erase_mail(&self, cell: u32, mail: &EntryRecord) -> Result<(), Refusal> {
         let store = &self.context.store;
         let files = self.context.links.kept_files.get()?;
         let excerpt = mail.entry().excerpt();
@@ -387,7 +388,8 @@ impl PersonalData for Service {
                 account: ticket.account.clone(),
                 customer: address.clone(),
             };
-            Vec::from_iter(others.chain([&ticket.customer]).map(on_account))
+            let customers = others.chain([&ticket.customer]).map(on_account);
+            Vec::from_iter(customers.chain([stand_in_for(record)]))
         };
         search.scan::<TicketRecord>(&self.context.store, identities).await?;
         self.context.identify_addresses::<TicketRecord>(search).await?;
@@ -427,6 +429,21 @@ impl PersonalData for Service {
             }
         }
         Ok(())
+    }
+
+    async fn find_request(&self, ticket_id: &str) -> Result<Option<SingleRequest>, Refusal> {
+        Box::pin(self.single_request(ticket_id)).await
+    }
+
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        self.export_single_request(request).await
+    }
+
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        Box::pin(self.delete_request(request)).await
     }
 
     /// The redaction has started with the tickets.

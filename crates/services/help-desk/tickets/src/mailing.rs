@@ -189,7 +189,9 @@ impl Service {
     pub(crate) async fn mail_unread(&self, id: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
         let (cell, mut found) = self.read(id).await?;
-        if first_unmailed(found.value.ticket(), found.value.exchange()).is_none() {
+        if first_unmailed(found.value.ticket(), found.value.exchange()).is_none()
+            || found.value.has_lost_address()
+        {
             return Ok(());
         }
         let identity = found.value.ticket().identity();
@@ -281,6 +283,9 @@ impl Service {
             Ok(edit.show_address(&email))
         };
         for record in self.recent_tickets(&identity, "").await?.0 {
+            if record.has_lost_address() {
+                continue;
+            }
             let mut ticket = record.ticket.unwrap_or_default();
             if ticket.reach_at(&email_for(&ticket)?) {
                 match self.change_as(Actor::system(), &ticket.ticket_id, apply).await {

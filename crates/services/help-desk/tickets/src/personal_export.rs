@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, Stored};
+use service_kit::{DataSubject, Entity as _, SingleRequest, Stored};
 use ticket_records::entities::{customer_key, parts};
 use ticket_records::model::label;
 
@@ -19,13 +19,13 @@ pub(crate) const INTERNAL_TICKET: &str = "internal_ticket";
 pub(crate) const INTERNAL_ENTRY: &str = "internal_entry";
 
 /// Returns true if the customer has written an entry or was sent it. `is_by_mail` says that their ID
-/// is the address in their mails.
-fn is_for_customer(entry: &TicketEntry, customer: &str, is_by_mail: bool) -> bool {
+/// is the address in their mails. `author` is the address that their answers go to.
+fn is_for_customer(entry: &TicketEntry, customer: &str, author: &str, is_by_mail: bool) -> bool {
     let Some(mail) = &entry.mail else {
         return entry.public;
     };
     let is_own = mail.sender() == customer || mail.warning() == SenderWarning::ContactForm;
-    let is_addressed = !is_by_mail || mail.includes(customer);
+    let is_addressed = !is_by_mail || mail.includes(customer) || mail.includes(author);
     is_own || (entry.public && !mail.from_participant && is_addressed)
 }
 
@@ -87,14 +87,14 @@ impl Export {
         Some(content)
     }
 
-    fn add_ticket(&mut self, record: &TicketRecord, entries: Vec<EntryRecord>) {
+    fn add_ticket(&mut self, record: &TicketRecord, author: &str, entries: Vec<EntryRecord>) {
         let ticket = record.ticket();
         let is_internal = ticket.internal || ticket.source() == TicketSource::Survey;
         let is_by_mail = ticket.channel() == TicketChannel::Email;
         let mut timeline = Vec::new();
         // The entries of other identities are exported with those.
         for content in entries.into_iter().filter(|content| content.owner.is_none()) {
-            let is_own = is_for_customer(content.entry(), &ticket.customer, is_by_mail);
+            let is_own = is_for_customer(content.entry(), &ticket.customer, author, is_by_mail);
             timeline.extend(self.sort(content, is_own && !is_internal));
         }
         let kind = if is_internal { INTERNAL_TICKET } else { TicketRecord::KIND };
@@ -123,6 +123,27 @@ impl Export {
 }
 
 impl Service {
+    pub(crate) async fn export_single_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut export = Export::default();
+        for id in &request.ticket_ids {
+            let Some((cell, found)) = self.find(id).await? else { continue };
+            let scan = parts::<EntryRecord>(id);
+            let mut entries = self.context.store.scan_values::<EntryRecord>(cell, scan).await?;
+
+            // A merge with another author's ticket has copied what they wrote, but not as public.
+            entries.retain(|content| {
+                let TicketEntry { public, copied_from, .. } = content.entry();
+                *public || copied_from.is_empty() || request.covers(copied_from)
+            });
+            let author = found.value.mail().author(&request.customer.customer);
+            export.add_ticket(&found.value, author, entries);
+        }
+        Ok(export.finish())
+    }
+
     pub(crate) async fn export_personal_data(
         &self,
         subject: &DataSubject,
@@ -133,10 +154,10 @@ impl Service {
         let mut export = Export::default();
         for (cell, record) in store.scan_cells::<TicketRecord>(tickets_of(identity)).await? {
             let entries = store.scan_values(cell, parts::<EntryRecord>(&record.id())).await?;
-            export.add_ticket(&record, entries);
+            export.add_ticket(&record, customer, entries);
         }
         for (_, content) in store.scan_cells::<EntryRecord>(copies_of(subject)).await? {
-            let is_own = is_for_customer(content.entry(), customer, true);
+            let is_own = is_for_customer(content.entry(), customer, customer, true);
             export.add_entry(EntryRecord::KIND, content, is_own);
         }
 

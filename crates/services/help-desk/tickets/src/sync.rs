@@ -449,7 +449,7 @@ impl Service {
         Ok(Step::unchanged(None))
     }
 
-    /// Returns true if a conversation's customer was erased after it opened. Otherwise it makes
+    /// Returns true if a conversation was erased, by itself or with its customer. Otherwise it makes
     /// `writes` conflict with an erasure.
     async fn is_erased(
         &self,
@@ -457,6 +457,12 @@ impl Service {
         conversation: &ConversationSummary,
         writes: &mut Transaction,
     ) -> Result<bool, Refusal> {
+        let (_, own_id) = service_kit::SingleRequest::tombstone_of(conversation)?;
+        if self.context.store.get::<Tombstone>(cell, &own_id).await?.is_some() {
+            return Ok(true);
+        }
+        writes.require_absent::<Tombstone>(&own_id);
+
         let id = identity_id(&conversation.account, &conversation.customer);
         let Some(found) = self.context.store.get::<Tombstone>(cell, &id).await? else {
             writes.require_absent::<Tombstone>(&id);

@@ -11,7 +11,7 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DAY_MS, DataSubject, Entity as _, FeedEvent, Job, Next, Order, PersonalData, Redaction, Scan,
+    DAY_MS, SingleRequest, DataSubject, Entity as _, FeedEvent, Job, Next, Order, PersonalData, Redaction, Scan,
     ServiceContext, Snapshot, Stored, Transaction, Worker,
 };
 
@@ -200,7 +200,21 @@ impl PersonalData for Service {
             writes.delete::<Session>(&session.conversation_id);
             store.commit(cell, writes).await?;
         }
-        self.erase_runs(&subject.identity).await
+        self.erase_runs(&subject.identity, None).await
+    }
+
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut runs = self.export_runs(&request.customer).await?;
+        runs.retain(|(_, run)| request.is_named_in(run));
+        Ok([self.export(&request.conversations_only()).await?, runs].concat())
+    }
+
+    async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        self.erase(&request.conversations_only()).await?;
+        self.erase_runs(&request.customer, Some(request)).await
     }
 
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {

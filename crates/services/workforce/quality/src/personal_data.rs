@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, Transaction};
+use service_kit::{
+    DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest, Transaction,
+};
 
 use crate::Reviews;
 use crate::model::locate;
@@ -35,6 +37,16 @@ impl PersonalData for Reviews {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let found = self.context.store.scan_cells::<StoredReview>(of_customer(subject)).await?;
         Ok(found.into_iter().filter_map(|(_, stored)| stored.review).map(exported).collect())
+    }
+
+    async fn export_request(
+        &self,
+        request: &SingleRequest,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let identity = request.customer.clone();
+        let mut all = self.export(&DataSubject { identity, ..DataSubject::default() }).await?;
+        all.retain(|(_, value)| request.is_named_in(value));
+        Ok(all)
     }
 
     fn internal_kinds(&self) -> &'static [&'static str] {

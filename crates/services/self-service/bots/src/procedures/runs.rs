@@ -302,9 +302,19 @@ impl Service {
         Ok(())
     }
 
-    /// Deletes a customer's runs.
-    pub(crate) async fn erase_runs(&self, customer: &Address) -> Result<(), Refusal> {
-        for (cell, run) in self.runs_of(customer).await? {
+    /// Deletes a customer's runs, or only those of one request.
+    pub(crate) async fn erase_runs(
+        &self,
+        customer: &Address,
+        only: Option<&service_kit::SingleRequest>,
+    ) -> Result<(), Refusal> {
+        let mut runs = self.runs_of(customer).await?;
+        if let Some(request) = only {
+            runs.retain(|(_, run)| {
+                request.covers(&run.ticket_id) || request.covers(&run.conversation_id)
+            });
+        }
+        for (cell, run) in runs {
             let mut writes = Transaction::default();
             writes.delete::<Run>(&run.run_id);
             self.context.store.commit(cell, writes).await?;

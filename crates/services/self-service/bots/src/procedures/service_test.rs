@@ -572,7 +572,7 @@ async fn runs_are_exported_and_erased_with_their_customer() {
     fixture.service.redact_runs(&subject, &redaction).await.unwrap();
     let exported = fixture.service.export_runs(&customer).await.unwrap();
     assert_eq!(exported[0].1["values"]["order"], "███");
-    fixture.service.erase_runs(&customer).await.unwrap();
+    fixture.service.erase_runs(&customer, None).await.unwrap();
     assert!(fixture.service.export_runs(&customer).await.unwrap().is_empty());
 }
 
