@@ -26,7 +26,7 @@ const PERIODS = /** @type {const} */ (["REPORT_INTERVAL_DAY", "REPORT_INTERVAL_W
  * @param {reporting.ListReportSubscriptionsResponse} listed @param {import("./state.js").View} view @param {() => void} reload
  * @param {reporting.ReportSubscription} [existing]
  */
-function edit({ subscriptions, emailAccounts }, view, reload, existing) {
+function edit({ subscriptions, emailAccounts, suggestedAccount }, view, reload, existing) {
   const query = { ...view.tableQuery, fromDate: "", toDate: "" };
   showForm({
     title: existing ? shared("edit") : t("emailReport"),
@@ -37,7 +37,7 @@ function edit({ subscriptions, emailAccounts }, view, reload, existing) {
       query,
       period: PERIODS[1],
       sendHour: 8,
-      account: emailAccounts[0],
+      account: suggestedAccount,
       recipients: [],
       ...existing,
     },
@@ -48,7 +48,7 @@ function edit({ subscriptions, emailAccounts }, view, reload, existing) {
         kind: "number",
         attributes: { required: true, min: 0, max: 23 },
       }),
-      field("account", t("sender"), { options: optionsFor(emailAccounts, accountName) }),
+      field("account", t("sender"), { options: optionsFor(emailAccounts, accountName), attributes: { required: true } }),
       field("recipients", t("recipients"), {
         kind: "lines",
         hint: shared("onePerLine"),

@@ -128,11 +128,15 @@ impl Reporting {
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| config.channel_accounts.keys());
         let is_email = |account: &String| channels.info(account).is_some_and(|info| info.is_email);
-        let mut names = Vec::from_iter(accounts.map(ToString::to_string).filter(is_email));
-        // Forms suggest the first, which should be the one that no API key can redirect.
-        let staff_mailbox = self.context.staff_mailbox(&*channels);
-        names.sort_by_key(|name| Some(name) != staff_mailbox.as_ref());
-        Ok(names)
+        Ok(accounts.map(ToString::to_string).filter(is_email).collect())
+    }
+
+    /// Returns the staff mailbox, which no API key can redirect, or else the only mailbox.
+    fn suggested_account(&self) -> Result<Option<String>, Refusal> {
+        let channels = self.context.links.channels.get()?;
+        let mut all = self.email_accounts()?;
+        let only = all.pop().filter(|_| all.is_empty());
+        Ok(self.context.staff_mailbox(&*channels).or(only))
     }
 
     fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {
@@ -252,6 +256,7 @@ async fn list(
     Ok(v1::ListReportSubscriptionsResponse {
         subscriptions: visible.map(|stored| stored.value.view()).collect::<Result<_, _>>()?,
         email_accounts: service.email_accounts()?,
+        suggested_account: service.suggested_account()?.unwrap_or_default(),
     })
 }
 
