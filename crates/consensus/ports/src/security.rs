@@ -101,6 +101,12 @@ pub trait AuditLog: Send + Sync + 'static {
         true
     }
 
+    /// Returns the customer ID that a caller means by an address, if that depends on the account. An
+    /// empty account stands for all.
+    async fn customer_id(&self, _account: &str, _address: &str) -> Option<String> {
+        None
+    }
+
     /// Encodes the event for `ForwardCall.attached_txn`, so that it commits together with the
     /// call's change. By default, nothing is attached.
     fn attachment(&self, _event: &AuditEvent) -> Vec<u8> {

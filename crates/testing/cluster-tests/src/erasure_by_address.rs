@@ -1,5 +1,6 @@
 //! Lets an address enter in every way, and then searches for it, exports it and erases it.
 
+use audit::v1::ListAuditEntriesRequest;
 use callbacks::v1::{CallbackSettings, RequestCallbackRequest, SetCallbackSettingsRequest};
 use channel_simulator::v1::{ListSimulatedMessagesRequest, SendSimulatedMessageRequest};
 use channels::v1::{ChannelSettings, SetChannelRequest};
@@ -11,6 +12,7 @@ use customers::v1::{
 };
 use platform::Env;
 use proto_api::v1::ErrorReason;
+use requests::customer_records::identity_id;
 use server::dev::DevCluster;
 use tickets::v1::{
     ConfirmEmailRequest, CreateTicketRequest, GetTicketRequest, ListTicketsRequest, NewComment,
@@ -504,7 +506,8 @@ async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
     center.leave_message(&browser, OTHER, "from-other").await;
     center.confirm(&browser, OTHER).await;
     let of_other = center.ticket("from-other").await;
-    assert!(center.matches(JO).await.iter().all(|found| found.confirmed));
+    let [found] = <[_; 1]>::try_from(center.matches(JO).await).unwrap();
+    assert!(found.confirmed && found.single_request);
     center.check_only_reaches(JO, Vec::new(), &of_jo, &of_other).await;
 
     // Anyone can put any address in `Reply-To`, so the admin chooses.
@@ -514,5 +517,12 @@ async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
     let unconfirmed = center.matches(SAM).await.into_iter().filter(|found| !found.confirmed);
     let match_ids = unconfirmed.map(|found| found.match_id).collect();
     center.check_only_reaches(SAM, match_ids, &of_sam, &of_other).await;
+
+    // The audit log has one target for an address, however it is typed.
+    let identity = on_any_account("\u{200b}Kim@example.com\u{a0}");
+    center.erase(EraseCustomerRequest { identity, ..Default::default() }).await;
+    let target = identity_id("", "kim@example.com");
+    let list = ListAuditEntriesRequest { target, ..Default::default() };
+    assert!(!center.admin.call(list).await.unwrap().entries.is_empty());
     center.dev.shutdown().await;
 }

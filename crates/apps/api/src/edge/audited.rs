@@ -280,12 +280,16 @@ impl CallAudit {
         if policy == Policy::Delegated && !keep_delegation(path, principal, &mut details) {
             return Ok(None);
         }
+        let identity = named_identity(&request);
         let event = AuditEvent {
             group: AuditEvent::ANY_CELL,
             principal: label,
             address: call.client_address.clone(),
             action: AuditEvent::action_of(&call.method),
-            target: identity_hash(&request).unwrap_or_default(),
+            target: identity
+                .as_ref()
+                .map(|(account, id)| identity_id(account, id))
+                .unwrap_or_default(),
             refusal: None,
             details,
             is_periodic: policy.is_periodic(),
@@ -293,7 +297,14 @@ impl CallAudit {
         let conversation = method.output().get_field_by_name(CONVERSATION_FIELD);
         let conversation_field = conversation.map(|field| field.number());
         let log = &*self.log;
-        Ok(Some(AuditedCall { log, path, policy, conversation_field, event: Some(event) }))
+        Ok(Some(AuditedCall {
+            log,
+            path,
+            policy,
+            conversation_field,
+            identity,
+            event: Some(event),
+        }))
     }
 
     /// Returns true if a call must be refused for lack of room in the node's buffer.
@@ -371,15 +382,15 @@ fn is_accountable(principal: &Principal) -> bool {
     !principal.is_service() && !matches!(principal.role(), Role::Customer | Role::Unspecified)
 }
 
-/// Returns the hash of the identity that a request names. Unlike the address, it may outlast an
-/// erasure.
-fn identity_hash(request: &DynamicMessage) -> Option<String> {
+/// Returns the account and the address that a request names. An entry has only their hash, which may
+/// outlast an erasure.
+fn named_identity(request: &DynamicMessage) -> Option<(String, String)> {
     let field = request.get_field_by_name("identity")?;
     let identity = field.as_message()?;
     let account = identity.get_field_by_name("account")?;
     let address = identity.get_field_by_name("address")?;
     let customer = normalize::customer(address.as_str().filter(|text| !text.is_empty())?);
-    Some(identity_id(account.as_str()?, &customer))
+    Some((account.as_str()?.to_owned(), customer))
 }
 
 /// Returns the start of the reason that a supervisor or an operator gave for the call to `path`.
@@ -445,11 +456,24 @@ pub(super) struct AuditedCall<'a> {
     policy: Policy,
     /// The number of the response's [`CONVERSATION_FIELD`], if it has one.
     conversation_field: Option<u32>,
+    /// The account and the address that the request names.
+    identity: Option<(String, String)>,
     /// The entry, before [`with_target`]. `None` once the call has finished.
     event: Option<AuditEvent>,
 }
 
 impl AuditedCall<'_> {
+    /// Hashes the request's identity in the form of its account, so that all spellings of an address
+    /// have one target.
+    pub(super) async fn convert_identity(&mut self) {
+        if let Some((account, address)) = self.identity.take()
+            && let Some(customer) = self.log.customer_id(&account, &address).await
+            && let Some(event) = &mut self.event
+        {
+            event.target = identity_id(&account, &customer);
+        }
+    }
+
     /// Makes a call to `group` carry the entry, if it commits together with the change.
     pub(super) fn attach(&self, group: u32, call: &mut ForwardCall) {
         if let Some(event) = self.event.as_ref().filter(|_| self.policy == Policy::Atomic) {

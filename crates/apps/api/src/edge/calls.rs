@@ -82,7 +82,11 @@ impl Edge {
     /// Dispatches a call, and records it in the audit log unless its RPC is exempt.
     async fn dispatch_audited(&self, method: &Method, mut call: ForwardCall) -> CallResult {
         self.request_types().sort_maps(&mut call);
-        let audited = self.audit().begin(&mut call, self.request_types())?;
+        let mut audited = self.audit().begin(&mut call, self.request_types())?;
+        if let Some(audited) = &mut audited {
+            audited.convert_identity().await;
+        }
+
         let result = self.dispatch_paged(method, call, audited.as_ref()).await;
         if let Some(audited) = audited {
             audited.finish(&result).await;

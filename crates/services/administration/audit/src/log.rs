@@ -14,7 +14,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use ports::{AuditEvent, AuditLog, ProblemSource, Quota};
 use proto_api::v1::ErrorReason;
-use service_kit::{ServiceContext, Store, Transaction};
+use service_kit::{ServiceContext, Transaction, contact_address};
 use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -101,7 +101,7 @@ fn principal_of(stored: &StoredEntry) -> &str {
 
 /// The implementation of [`AuditLog`].
 pub(crate) struct Log {
-    store: Store,
+    context: ServiceContext,
     factory: EntryFactory,
     admission: Mutex<Admission>,
     pending: Mutex<Pending>,
@@ -133,10 +133,17 @@ impl AuditLog for Log {
         self.pending.lock().has_room(principal, READS_BYTES_MAX)
     }
 
+    async fn customer_id(&self, account: &str, address: &str) -> Option<String> {
+        match account {
+            "" => contact_address(address),
+            _ => Some(self.context.identity(account, address).await.customer),
+        }
+    }
+
     fn attachment(&self, event: &AuditEvent) -> Vec<u8> {
         let mut transaction = Transaction::default();
         transaction.put(&self.factory.entry(event)).use_reserve();
-        self.store.attachment(event.group, transaction)
+        self.context.store.attachment(event.group, transaction)
     }
 }
 
@@ -169,7 +176,7 @@ impl Log {
         }
         register(metrics, &dropped);
         let log = Arc::new(Self {
-            store: context.store.clone(),
+            context: context.clone(),
             factory: EntryFactory::new(context),
             admission: Mutex::new(Admission::new(Instant::now())),
             suppressed: Mutex::new(0),
@@ -268,7 +275,7 @@ impl Log {
 
     /// Commits one batch to each cell, and one to any cell. Returns true if a full batch was committed.
     async fn flush_once(&self) -> bool {
-        let cells = self.store.cells();
+        let cells = self.context.store.cells();
         let mut batches: BTreeMap<u32, (Transaction, Vec<u64>)> = BTreeMap::new();
         for (sequence, entry) in &self.pending.lock().entries {
             // Another cell takes the entries of a cell that no longer exists.
@@ -293,8 +300,10 @@ impl Log {
             transaction.may_wait();
         }
         let is_committed = match group {
-            AuditEvent::ANY_CELL => placement::commit_to_any_cell(&self.store, transaction).await,
-            cell => placement::commit(&self.store, cell, transaction).await,
+            AuditEvent::ANY_CELL => {
+                placement::commit_to_any_cell(&self.context.store, transaction).await
+            }
+            cell => placement::commit(&self.context.store, cell, transaction).await,
         };
         if !is_committed {
             return 0;
