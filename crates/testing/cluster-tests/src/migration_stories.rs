@@ -2,6 +2,7 @@
 
 use auth::v1::{SecretPurpose, SetSecretRequest};
 use bytes::Bytes;
+use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::Client;
 use customers::v1::{EraseCustomerRequest, GetCustomerRequest, IdentityKey};
 use migration::v1::{
@@ -243,6 +244,27 @@ async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
         assert_eq!(line["thread"]["messages"][0]["text"], note);
         assert_eq!(line["thread"]["messages"][0]["internal"], true);
     }
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn profile_whose_address_is_none_on_its_channel_is_skipped() {
+    let (env, _) = env_with_running_clock(6407);
+    let dev = formed(&env, false).await;
+    let admins = [client_of(&env, &dev.api_addresses()[..1])];
+    let adapter = channel_simulator::ADAPTER.to_owned();
+    let options = [("kind".to_owned(), "mailbox".to_owned())].into();
+    let settings = Some(ChannelSettings { adapter, options, ..Default::default() });
+    let connect = SetChannelRequest { account: "mail-us".into(), settings, ..Default::default() };
+    admins[0].call(connect).await.unwrap();
+
+    let mut file = "{\"antiphon_export\":1}\n".to_owned();
+    for address in ["n/a", "sam.example.com", "sam@example.com", "shop.zendesk.com/users/7"] {
+        let identities = json!([{ "account": "mail-us", "address": address }]);
+        file += &format!("{}\n", json!({ "customer": { "identities": identities } }));
+    }
+    let done = import(&admins, &(file + "{\"end\":true}\n"), false).await;
+    assert_eq!((added(&done), done.skipped_items), (vec![2], 2));
     dev.shutdown().await;
 }
 

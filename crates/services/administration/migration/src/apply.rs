@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use service_kit::portable::{Customer, ImportRun, Item, Outcome, Portable, Staff, Verdict};
-use service_kit::{StaffUser, account_config, contended};
+use service_kit::{AddressForm, StaffUser, account_config, contended};
 use tokio::time::sleep;
 
 use crate::Service;
 use crate::job::Tally;
 use crate::messengers::identities;
-use crate::prepare::{Target, describe, join_parts, listed_id, settle_doubts};
+use crate::prepare::{Target, describe, is_source_id, join_parts, listed_id, settle_doubts};
 use crate::source::Batch;
 use crate::v1::{Import, ItemKind, SkipReason, SourceKind};
 
@@ -203,19 +203,51 @@ impl Service {
         Ok(joined)
     }
 
-    /// Gives the identities of prepared items the form of their accounts. A text that is no address
-    /// stays, because a ticket's history is worth keeping even if no reply can reach its customer.
-    async fn convert_addresses(&self, items: &mut [Item]) {
-        for item in items {
-            for identity in identities(item) {
-                let converted = self.context.identity(&identity.account, &identity.address).await;
-                identity.address = converted.customer;
-            }
-            if let Item::Customer(customer) = item {
-                let mut seen = BTreeSet::new();
-                customer.identities.retain(|identity| seen.insert(identity.to_address()));
+    /// Gives the identities of prepared items the form of their accounts, and lists the items that
+    /// are skipped because they have no address.
+    async fn convert_addresses(&self, items: Vec<Item>, tally: &mut Tally) -> Vec<Item> {
+        let mut converted = Vec::new();
+        for mut item in items {
+            match self.convert_item(&mut item).await {
+                Ok(()) => converted.push(item),
+                Err(refused) => {
+                    let (kind, id) = describe(&item);
+                    tally.skip(kind, &id, SkipReason::Invalid, &refused.message);
+                }
             }
         }
+        converted
+    }
+
+    /// Converts an item's identities. A text such as `n/a` must not make one customer of several people.
+    async fn convert_item(&self, item: &mut Item) -> Result<(), Refusal> {
+        let (is_profile, source_id) = match &*item {
+            Item::Customer(customer) => (true, customer.source_id.clone()),
+            Item::Thread(thread) => (false, thread.customer_source_id.clone()),
+            _ => return Ok(()),
+        };
+
+        for identity in identities(item) {
+            let (account, given) = (&identity.account, &identity.address);
+            let is_on_mailbox = self.context.address_form(account) == AddressForm::Email;
+            let is_in_file = source_id.is_empty();
+            identity.address = match self.context.parse_identity("address", account, given).await {
+                Ok(parsed) if !is_in_file => parsed.customer,
+                // The person is imported like one who has no email address there.
+                Err(_) if !is_in_file && is_on_mailbox => source_id.clone(),
+                Err(refused) if is_in_file && is_profile && !is_source_id(given) => {
+                    return Err(refused);
+                }
+                // A ticket's history is worth keeping even if no reply can reach its sender.
+                _ => self.context.identity(account, given).await.customer,
+            };
+        }
+
+        if let Item::Customer(customer) = item {
+            let mut seen = BTreeSet::new();
+            customer.identities.retain(|identity| seen.insert(identity.to_address()));
+        }
+        Ok(())
     }
 
     /// Adds the staff that the cluster lacks, without a sign-in, and returns all users.
@@ -267,8 +299,8 @@ impl Service {
         let links = &self.context.links;
         let mut pass = Pass { run, counted, tally: Tally::default() };
         pass.tally.skipped = batch.skipped;
-        let mut items = self.prepare_all(import, batch.items, &mut pass.tally)?;
-        self.convert_addresses(&mut items).await;
+        let items = self.prepare_all(import, batch.items, &mut pass.tally)?;
+        let mut items = self.convert_addresses(items, &mut pass.tally).await;
         self.screen(&mut items, &mut pass.tally).await?;
         self.restore_names(import, &mut items)?;
         self.place_departments(&mut items, run.is_dry()).await?;
