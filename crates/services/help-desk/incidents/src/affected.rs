@@ -17,8 +17,9 @@ use requests::errors::{is_transient, outcome_unknown};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, SingleRequest, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS, Job,
-    MINUTE_MS, Next, PersonalData, Redaction, Scan, Snapshot, Stored, Transaction, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataClass, DataSubject, Entity as _, FeedEvent, HOUR_MS, Job,
+    MINUTE_MS, Next, PersonalData, Redaction, Scan, SingleRequest, Snapshot, Stored, Transaction,
+    locales,
 };
 
 use crate::notices::{self, VisibleIncident};

@@ -10,8 +10,8 @@ use requests::errors::is_permanent;
 use serde_json::Value;
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, SingleRequest, GivenAddress as _, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
-    Stored, Transaction, contended, retry_on_conflict,
+    Address, AddressHolder, DataSubject, Entity, GivenAddress as _, Next, Order, PersonalData,
+    Redaction, Scan, SingleRequest, Stored, Transaction, contended, retry_on_conflict,
 };
 use ticket_records::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, received_keys, recipient_key,

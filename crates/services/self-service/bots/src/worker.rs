@@ -11,8 +11,8 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DAY_MS, SingleRequest, DataSubject, Entity as _, FeedEvent, Job, Next, Order, PersonalData, Redaction, Scan,
-    ServiceContext, Snapshot, Stored, Transaction, Worker,
+    DAY_MS, DataSubject, Entity as _, FeedEvent, Job, Next, Order, PersonalData, Redaction, Scan,
+    ServiceContext, SingleRequest, Snapshot, Stored, Transaction, Worker,
 };
 
 use crate::Service;
