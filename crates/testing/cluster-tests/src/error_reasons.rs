@@ -188,6 +188,8 @@ rows! {
     RequestTimeout, DeadlineExceeded, Retryable, (Component("apps/api"));
     AlreadyAnswered, FailedPrecondition, Final, (Component("services/help-desk/tickets"));
     CursorExpired, OutOfRange, Final, (Component("services/help-desk/tickets"));
+    EarlierMailPending, Aborted, Retryable, (Component("services/help-desk/tickets"));
+    ModelAnswerIncomplete, FailedPrecondition, Final, (Component("services/self-service/assist"));
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \

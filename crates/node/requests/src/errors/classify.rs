@@ -30,6 +30,7 @@ fn class_without_hint(reason: R) -> Class {
         | R::ArchiveUnreachable
         | R::CellFull
         | R::ClusterForming
+        | R::EarlierMailPending
         | R::IdentityProviderUnavailable
         | R::MigrationInProgress
         | R::NodeDraining
@@ -84,6 +85,7 @@ fn class_without_hint(reason: R) -> Class {
         | R::MessageEmpty
         | R::MessageMalformed
         | R::MessageTooLarge
+        | R::ModelAnswerIncomplete
         | R::NodeNameTaken
         | R::NotAllowed
         | R::OfferAgentMismatch

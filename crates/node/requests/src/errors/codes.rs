@@ -24,6 +24,7 @@ pub fn code(reason: R) -> Code {
         | R::ConversationFull
         | R::WrongState
         | R::AlreadyAnswered
+        | R::ModelAnswerIncomplete
         | R::NotAllowed
         | R::QueuePaused
         | R::QueueClosed
@@ -50,6 +51,7 @@ pub fn code(reason: R) -> Code {
         | R::StaleOwnerEpoch
         | R::RoutingConfigVersionStale
         | R::LayoutVersionStale
+        | R::EarlierMailPending
         | R::Conflict => Code::Aborted,
         R::OfferAgentMismatch | R::NotOwner | R::PermissionDenied => Code::PermissionDenied,
         R::Unauthenticated | R::TokenExpired | R::SecondFactorRequired | R::JoinTokenInvalid => {

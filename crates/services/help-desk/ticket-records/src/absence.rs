@@ -39,11 +39,11 @@ impl Policy {
     /// Returns true if a ticket's customer waits for an agent who gets no offers from its queue.
     fn waits_for_outsider(&self, record: &TicketRecord) -> bool {
         let ticket = record.ticket();
-        let routing = record.routing();
-        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || routing.owes_call());
+        let state = record.state();
+        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || state.owes_call());
         is_waiting
             && !ticket.is_unassigned()
-            && !routing.is_taken_from_outside
+            && !state.assignment().claim.is_from_outside()
             && self.is_assigned_outside_queue(ticket)
     }
 

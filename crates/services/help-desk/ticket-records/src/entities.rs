@@ -15,11 +15,12 @@ use service_kit::block_list::without_alias;
 use service_kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, GivenAddress, Order, Scan};
 
 use crate::model;
+use crate::state::TicketState;
 use crate::stored::{
     Audience, CopyCursor, DeletedTicket, DeletionHorizon, EntryRecord, EnvelopeRecord, Exchange,
     ExternalIdReservation, Followers, Job, JobKind, LatestTicket, MailThread, MergeCursor,
-    Notification, Payouts, RedactionJob, ReplyAddress, Rescan, Restatement, RoutingState,
-    SavedViews, Signature, SignatureTemplate, SyncTask, TicketRecord,
+    Notification, Payouts, RedactionJob, ReplyAddress, Rescan, Restatement, SavedViews, Signature,
+    SignatureTemplate, SyncTask, TicketRecord,
 };
 use crate::v1::{
     ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, Ticket, TicketEntry,
@@ -325,10 +326,9 @@ impl TicketRecord {
         self.ticket.as_ref().unwrap_or(&EMPTY)
     }
 
-    /// Returns the state of the ticket's conversations.
-    pub fn routing(&self) -> &RoutingState {
-        static EMPTY: LazyLock<RoutingState> = LazyLock::new(RoutingState::default);
-        self.routing.as_ref().unwrap_or(&EMPTY)
+    /// Returns the ticket's states and its conversations.
+    pub fn state(&self) -> TicketState {
+        self.routing.clone().unwrap_or_default().into()
     }
 
     /// Returns where the exchange with the customer stands.
@@ -345,9 +345,10 @@ impl TicketRecord {
 
     /// Returns the `OpenRequest.thread` with which a new conversation joins the ticket.
     pub fn thread_key(&self) -> String {
-        match self.routing().thread.as_str() {
-            "" => format!("{}{}", model::TICKET_THREAD, self.ticket().ticket_id),
-            thread => thread.to_owned(),
+        let state = self.state();
+        match state.thread() {
+            Some(thread) => thread.to_owned(),
+            None => format!("{}{}", model::TICKET_THREAD, self.ticket().ticket_id),
         }
     }
 
@@ -390,7 +391,7 @@ impl TicketRecord {
 
     /// Returns true if an inbound mail has started it.
     pub fn began_with_mail(&self) -> bool {
-        self.routing().thread.starts_with("mail:")
+        self.state().thread().is_some_and(|thread| thread.starts_with("mail:"))
     }
 
     /// Notes that the customer has made the request, or has written in it.
@@ -712,7 +713,32 @@ service_kit::entity!(|job| RedactionJob {
 
 service_kit::entity!(|views| SavedViews { kind: "ticket_views", id: views.owner.clone() });
 
+/// What `Exchange.customer_item` stores for a message that no transcript of the ticket has.
+const NOT_IN_TRANSCRIPT: u64 = u64::MAX;
+
 impl Exchange {
+    /// Returns the item that the customer's latest message is in this conversation, if it is one.
+    pub fn customer_item_in(&self, conversation_id: &str) -> Option<u64> {
+        let is_here =
+            !conversation_id.is_empty() && self.customer_conversation_id == conversation_id;
+        (is_here && self.customer_item != NOT_IN_TRANSCRIPT).then_some(self.customer_item)
+    }
+
+    /// Makes an entry the customer's latest message.
+    pub fn note_customer_message(&mut self, entry: &TicketEntry) {
+        self.set_last_author(ActorKind::Customer);
+        self.customer_sequence = entry.sequence;
+        self.customer_conversation_id.clone_from(&entry.conversation_id);
+        self.customer_item = entry.conversation_sequence;
+    }
+
+    /// Lets the entry of a merge stand for the merged ticket's question. That is in no transcript
+    /// here, so no position in a stream counts as having seen it.
+    pub fn note_merged_question(&mut self, sequence: u32) {
+        self.customer_sequence = sequence;
+        self.customer_item = NOT_IN_TRANSCRIPT;
+    }
+
     /// Returns true if the customer has the last word, and staff have never replied.
     pub fn is_unanswered(&self) -> bool {
         self.last_author() == ActorKind::Customer

@@ -18,7 +18,8 @@ use text::is_blank;
 use crate::check::{self, SUBJECT_BYTES_MAX, TAGS_MAX};
 use crate::model::{Policy, hash, one_line};
 use crate::start::{DEFAULT_SUBJECT, from_identity, mail_of, subject_of};
-use crate::stored::{DeletedImport, EntryRecord, Imported, RoutingState, TicketRecord};
+use crate::state::TicketState;
+use crate::stored::{DeletedImport, EntryRecord, Imported, TicketRecord};
 use crate::v1::{ActorKind, EntryKind, Ticket, TicketChannel, TicketSource, TicketStatus};
 
 /// The limits of `TicketChanges.fields`.
@@ -150,14 +151,10 @@ pub fn first_record(policy: &Policy, thread: &Thread) -> TicketRecord {
         TicketSource::Conversation
     });
     // It gets a conversation when its customer writes, and sends no notices about its status.
-    let routing = RoutingState {
-        is_routed: !ticket.internal,
-        is_dormant: !ticket.internal,
-        ..RoutingState::default()
-    };
+    let state = if ticket.internal { TicketState::default() } else { TicketState::imported() };
     TicketRecord {
         cause: import_key(thread),
-        routing: Some(routing),
+        routing: Some(state.into()),
         is_doubtful: thread.doubtful,
         shows_customer: !ticket.internal && !thread.doubtful,
         imported: Some(Imported { source_id: thread.id.clone(), sequence: 0 }),

@@ -5,7 +5,7 @@
 //! - Records: [`stored`] has the messages, and [`entities`] their keys, timers and retention.
 //! - Configuration: [`model::Policy`] is everything outside a ticket that the rules depend on, such
 //!   as the [`settings`]. [`check`] validates values against it.
-//! - Parts of a ticket: [`clock`], [`mail`], `routing`, and what it has at its [`start`].
+//! - Parts of a ticket: [`state`], [`clock`], [`mail`], and what it has at its [`start`].
 //!   `restore` has the jobs that it repeats after a restore.
 //! - Moving: [`imported`] and [`exported`] convert between tickets and the threads of other help desks.
 //! - Views: [`criteria`] selects tickets, [`scan`] reads a page of them, and [`counts`] counts them.
@@ -36,12 +36,12 @@ pub mod model;
 mod presence;
 pub mod reply_address;
 mod restore;
-mod routing;
 pub mod rules;
 pub mod scan;
 pub mod settings;
 pub mod signature;
 pub mod start;
+pub mod state;
 
 use ticket_model::v1;
 

@@ -18,7 +18,8 @@ impl TicketRecord {
         let id = &ticket.ticket_id;
         let now_ms = policy.now_ms;
         let mut jobs = Vec::new();
-        let mut conversations = self.routing().open.iter();
+        let state = self.state();
+        let mut conversations = state.conversations().iter();
         if conversations.any(|open| conversation_cell(&open.conversation_id) != Some(cell)) {
             jobs.push(Job::follow(id, now_ms));
         }

@@ -6,7 +6,8 @@ use text::is_blank;
 
 use crate::check::SUBJECT_BYTES_MAX;
 use crate::model::{Policy, one_line};
-use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, TicketRecord};
+use crate::state::TicketState;
+use crate::stored::{EntryRecord, MailParts, MailThread, TicketRecord};
 use crate::v1::{MailHeaders, Mailbox, SenderWarning, Ticket};
 
 /// The subject of a ticket until its customer has written.
@@ -55,7 +56,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
     };
     TicketRecord {
         ticket: Some(ticket),
-        routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
+        routing: Some(TicketState::routed().into()),
         shows_customer: source.shows_customer,
         staff_creator: source.staff_creator.clone(),
         taken_by: source.taken_by.clone(),

@@ -42,7 +42,8 @@ pub(crate) struct Visited {
 impl Visited {
     fn new(cell: u32, record: &TicketRecord) -> Self {
         let ticket = record.ticket();
-        let open = record.routing().open.iter().map(|open| open.conversation_id.clone());
+        let state = record.state();
+        let open = state.conversations().iter().map(|open| open.conversation_id.clone());
         // Its other conversations are found through their entries. One that is only linked can belong
         // to another ticket, which the caller may not change.
         let conversation_ids = open.clone().collect();

@@ -33,16 +33,19 @@ impl Edit<'_> {
     /// assigned it may lack a new user or member, so there the ticket is only released.
     pub(crate) fn drop_lost_assignee(&mut self) {
         let is_informed =
-            self.policy.control.0.revision() >= self.routing.assigned_control_revision;
-        if is_informed && self.ticket.is_active() && self.policy.has_lost_assignee(&self.ticket) {
-            let actor = std::mem::replace(&mut self.actor, Actor::system());
-            let is_import = self.routing.is_dormant && self.record.imported.is_some();
-            self.apply(&TicketChanges {
-                assignee: Some(String::new()),
-                ..TicketChanges::default()
-            });
-            self.routing.is_dormant = is_import;
-            self.actor = actor;
+            self.policy.control.0.revision() >= self.state.assignment().control_revision;
+        if !(is_informed && self.ticket.is_active() && self.policy.has_lost_assignee(&self.ticket))
+        {
+            return;
+        }
+
+        let is_dormant_import = self.state.is_dormant() && self.record.imported.is_some();
+        let unassign = TicketChanges { assignee: Some(String::new()), ..TicketChanges::default() };
+        self.acting_as(Actor::system(), |edit| edit.apply(&unassign));
+
+        // Losing its assignee wakes a ticket, but an import rests until its customer writes.
+        if is_dormant_import {
+            self.state.rest();
         }
     }
 
@@ -50,24 +53,28 @@ impl Edit<'_> {
     /// the release is due in Unix milliseconds, or 0 if none is planned.
     pub(crate) fn plan_release(&mut self, before: Option<&Ticket>) -> u64 {
         let now_ms = self.policy.now_ms;
-        let open = self.routing.open.first();
         // The engine decides how long these wait.
-        if open.is_some_and(|open| open.is_live || open.is_with_bot) {
+        if self.state.is_live() || self.state.is_with_bot() {
             return 0;
         }
-        if self.has_responded && self.actor.user == self.ticket.assignee {
-            self.routing.claimed_wall_ms = now_ms;
+
+        if self.has_responded() && self.actor.user == self.ticket.assignee {
+            self.state.renew_claim(now_ms);
         }
-        if self.has_responded || before.is_some_and(|before| !before.is_workable()) {
-            self.routing.assigned_wall_ms = now_ms;
+        if self.has_responded() || before.is_some_and(|before| !before.is_workable()) {
+            self.state.restart_assignment(now_ms);
         }
+
         let ticket = &self.ticket;
-        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || self.routing.owes_call());
+        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || self.state.owes_call());
         let waits_for_assignee = is_waiting && !ticket.assignee.is_empty();
         let due_ms = if waits_for_assignee { self.release_due_ms() } else { None };
-        let stays_released = waits_for_assignee && ticket.released && !self.has_responded;
+        let stays_released = waits_for_assignee && ticket.released && !self.has_responded();
         let is_released = stays_released || due_ms.is_some_and(|due_ms| due_ms <= now_ms);
-        self.reassigns |= is_released != self.ticket.released && !mutant!(ReleaseNotRouted);
+
+        if is_released != self.ticket.released && !mutant!(ReleaseNotRouted) {
+            self.route.reassign();
+        }
         self.ticket.released = is_released;
         due_ms.filter(|_| !is_released).unwrap_or(0)
     }
@@ -79,8 +86,8 @@ impl Edit<'_> {
         if self.policy.user(&self.ticket.assignee).is_none() && !self.ticket.is_breached() {
             return 0;
         }
-        self.routing.assigned_wall_ms =
-            self.clock.wait.as_ref().map_or(0, |wait| wait.since_wall_ms);
+        let waiting_since_ms = self.clock.wait.as_ref().map_or(0, |wait| wait.since_wall_ms);
+        self.state.restart_assignment(waiting_since_ms);
         self.plan_release(None)
     }
 
@@ -88,14 +95,18 @@ impl Edit<'_> {
     fn release_due_ms(&self) -> Option<u64> {
         let policy = self.policy;
         let ticket = &self.ticket;
-        let claimed_ms = self.routing.claimed_wall_ms;
-        let is_claimed = claimed_ms > ticket.waiting_since_wall_ms;
+        let assignment = self.state.assignment();
+        // A claim from before the customer's message says nothing about who will answer it.
+        let claimed_ms = assignment.claim.wall_ms().filter(|ms| *ms > ticket.waiting_since_wall_ms);
+        let is_claimed = claimed_ms.is_some();
+
         // A user who takes a ticket during their absence gets the usual time for it.
         let absence = policy.absence(&ticket.assignee);
-        let is_away = absence.is_some_and(|away| !is_claimed || claimed_ms <= away.from_wall_ms);
+        let is_away =
+            absence.is_some_and(|away| claimed_ms.is_none_or(|ms| ms <= away.from_wall_ms));
         // The router never offers a ticket outside its queue, so only an agent who took it there is
         // waited for.
-        let is_taken = is_claimed && self.routing.is_taken_from_outside;
+        let is_taken = is_claimed && assignment.claim.is_from_outside();
         let gets_no_offer = !is_taken && policy.is_assigned_outside_queue(ticket);
         if is_away || gets_no_offer || policy.has_lost_assignee(ticket) {
             return Some(policy.now_ms);
@@ -103,8 +114,9 @@ impl Edit<'_> {
         if policy.agent_of(&ticket.assignee).is_empty() {
             return None;
         }
+
         let time = self.business_time();
-        let since_ms = self.routing.assigned_wall_ms.max(ticket.waiting_since_wall_ms);
+        let since_ms = assignment.since_wall_ms.max(ticket.waiting_since_wall_ms);
         let half_ms = time.between(since_ms, ticket.reply_due_ms()) / 2;
         let wait_ms = if ticket.channel() == TicketChannel::Messenger {
             MESSENGER_WAIT_MS

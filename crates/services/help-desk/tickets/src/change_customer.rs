@@ -71,7 +71,7 @@ impl Edit<'_> {
             ..TicketChanges::default()
         };
         record.involved.clone_from(&self.record.involved);
-        record.routing.get_or_insert_default().is_routed = self.routing.is_routed;
+        record.routing = Some(self.state.successor().into());
         let mut successor = Self::create(self.policy, record, &kept, self.actor.clone());
         // The reports count the request once, on the day on which it arrived.
         successor.ticket.created_wall_ms = self.ticket.created_wall_ms;

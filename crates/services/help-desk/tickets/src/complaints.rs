@@ -13,6 +13,7 @@ use ticket_records::{agent_payouts, check};
 use tokio::time::{Instant, timeout_at};
 
 use crate::edit::{Actor, Edit};
+use crate::events::TicketEvent;
 use crate::stored::{AgentPayout, Job, JobKind, Payout, Payouts};
 use crate::v1::{
     self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
@@ -76,7 +77,7 @@ fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Ref
     edit.ticket.reported_wall_ms = policy.now_ms;
     edit.log(EntryKind::ProblemReported, &request.note);
     edit.notify_or_supervisors(NotificationKind::ProblemReported, &policy.settings.product_team);
-    edit.emit("problem.reported", &[]);
+    edit.emit(TicketEvent::ProblemReported);
     Ok(())
 }
 
@@ -100,19 +101,6 @@ fn log_state(edit: &mut Edit, kind: EntryKind, number: u32, state: &str, text: &
         from: String::new(),
         to: label(state),
     });
-}
-
-fn announce(edit: &mut Edit, event: &str, compensation: &v1::Compensation) {
-    let number = compensation.number.to_string();
-    let amount = compensation.amount_minor.to_string();
-    let state = label(compensation.state().as_str_name());
-    let data = [
-        ("number", &*number),
-        ("amountMinor", &amount),
-        ("currency", &compensation.currency),
-        ("state", &state),
-    ];
-    edit.emit(event, &data);
 }
 
 async fn request_compensation(
@@ -257,10 +245,10 @@ fn compensate(
         wall_ms: edit.policy.now_ms,
     };
     log_state(edit, EntryKind::Compensation, new.number, state.as_str_name(), &new.reason);
-    announce(edit, "compensation.requested", &new);
+    edit.emit(TicketEvent::CompensationRequested(&new));
     match state {
         CompensationState::Pending => edit.notify_supervisors(NotificationKind::ApprovalRequested),
-        _ => announce(edit, "compensation.decided", &new),
+        _ => edit.emit(TicketEvent::CompensationDecided(&new)),
     }
     edit.ticket.compensations.push(new);
 }
@@ -290,7 +278,7 @@ fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<()
         found.state().as_str_name(),
         &request.note,
     );
-    announce(edit, "compensation.decided", &found);
+    edit.emit(TicketEvent::CompensationDecided(&found));
     if edit.may_remind(&found.requested_by) {
         edit.notify(NotificationKind::ApprovalDecided, &[found.requested_by]);
     }

@@ -16,12 +16,13 @@ use ticket_records::entities::newest_entries;
 use ticket_records::mail::{ComposedMail, prefixed};
 use ticket_records::model::{Policy, user_of};
 use ticket_records::start::from_identity;
+use ticket_records::state::TicketState;
 
 use crate::edit::{Actor, Edit};
 use crate::files::PATH_MS;
 use crate::mail::{company_zone, mailboxes, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
-use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, TicketRecord};
+use crate::stored::{EntryRecord, MailParts, MailThread, TicketRecord};
 use crate::update::public_comment;
 use crate::v1::{
     self, EntryKind, MailHeaders, NewComment, NewMail, Ticket, TicketChanges, TicketChannel,
@@ -100,7 +101,7 @@ impl Edit<'_> {
             return None;
         }
         let own = self.policy.channels.as_ref()?.own_addresses();
-        let entries = Vec::from_iter(earlier.iter().chain(&self.entries));
+        let entries = Vec::from_iter(earlier.iter().chain(self.entries()));
         let entries = entries.into_iter().map(EntryRecord::entry);
         let v1::ProposedRecipients { to, cc, .. } =
             propose(&self.mail, &ticket.customer, entries, &own);
@@ -137,6 +138,8 @@ impl Service {
         let is_forward = mail.forward_sequence != 0;
         let problem = "can have recipients only on an email ticket";
         require(is_email || !(has_recipients || is_forward), "mail", problem)?;
+
+        // Channels without HTML, previews and search need a text, so it is derived if it is missing.
         let (html, html_text) = self.render(&mail.html).await;
         let text = if is_blank(&given.text) && !html.is_empty() {
             truncate(&html_text, limits::TEXT_BYTES_MAX).to_owned()
@@ -146,6 +149,7 @@ impl Service {
         if given.attachment_ids.is_empty() && !is_forward {
             validate::text(&text)?;
         }
+
         let attachments = self.keep_files(ticket, &given.attachment_ids, caller).await?;
         let mut comment = Comment { text, is_public: true, attachments, ..Comment::default() };
         if is_email {
@@ -225,10 +229,12 @@ impl Service {
             forwarded: is_forward,
             ..MailHeaders::default()
         };
+
         // Only a mail without chosen recipients can fail over to another channel.
         if !is_private && recipients.all().all(|address| *address == ticket.customer) {
             recipients = Recipients::default();
         }
+
         let Recipients { to, cc, bcc } = recipients;
         let outbox = OutboxMail { subject, to, cc, bcc, references, ..OutboxMail::default() };
         let mut composed = ComposedMail { headers, outbox, is_private, ..ComposedMail::default() };
@@ -252,6 +258,8 @@ impl Service {
     ) -> Result<(), Refusal> {
         let author = self.author(caller).await?;
         let template = self.signature_template(&ticket.account)?;
+
+        // A signature's template is HTML, so it turns a plain reply into HTML.
         if html.is_empty() && template.is_some() {
             html = format!("<div>{}</div>", channel_adapter::html::from_text(&comment.text));
         }
@@ -270,11 +278,15 @@ impl Service {
                 comment.attachments.push(v1::TicketAttachment::from_file(logo.attachment.clone()));
                 mail.small_files.push(logo);
             }
+
+            // A file that the HTML shows is sent inline.
             for file in &mut comment.attachments {
                 if html.contains(&format!("cid:{}", file.id)) {
                     file.content_id.clone_from(&file.id);
                 }
             }
+
+            // A small body commits with the reply. A large one is stored first, as a file.
             let links = &self.context.links;
             let (files, owner, html) = (links.files.get()?, ticket.identity(), html.into());
             let file = match files.small_mail(BODY_NAME, &html) {
@@ -292,6 +304,7 @@ impl Service {
             mail.outbox.html_file_id.clone_from(&file.id);
             mail.parts = MailParts { html_file_id: file.id, ..MailParts::default() };
         }
+
         mail.undo_until_ms = self.context.now_ms() + UNDO_MS;
         Ok(())
     }
@@ -410,7 +423,7 @@ impl Service {
         self.check_contact(caller, recipient).await?;
         Ok(TicketRecord {
             ticket: Some(ticket),
-            routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
+            routing: Some(TicketState::routed().into()),
             shows_customer: Box::pin(self.sees_customer(caller, recipient)).await,
             staff_creator: caller.label(),
             ..TicketRecord::default()

@@ -1,7 +1,8 @@
 //! The pure core of Sync: copies a part of a transcript into its ticket.
 //!
-//! Invariant: a copy is never refused, and a conversation's end resolves its ticket only after a
-//! person's decision or a bot's answer. Only a person's act in the transcript changes the assignee.
+//! [`copy`] has the steps, and [`crate::close`] says what the end of a conversation does.
+//!
+//! Invariants: a copy is never refused. Only a person's act in the transcript changes the assignee.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +17,15 @@ use proto_api::v1::{
 };
 use service_kit::{CallFacts, Purpose, has_ended, owner};
 use ticket_records::start::{DEFAULT_SUBJECT, subject_of};
+use ticket_records::state::Attendance;
 
+use crate::close::{Close, CloseCause};
 use crate::edit::{Actor, Edit};
 use crate::stored::{CopyCursor, EntryRecord, Observed, OpenConversation};
 use crate::v1::{
     ActorKind, NotificationKind, TicketAttachment, TicketChanges, TicketChannel, TicketSource,
-    TicketStatus,
 };
 
-/// The supervisor's name under which services act on conversations.
-pub(crate) const SYSTEM: &str = "system";
-/// The reason with which a ticket ends its conversation.
-pub(crate) const FOLLOW_REASON: &str = "The ticket has changed.";
-/// The reason with which the engine ends a conversation after its reply.
-pub(crate) const ANSWERED_REASON: &str = "Staff have replied.";
 /// The size of the entries in one transaction, whose outbox messages repeat their text.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(2 * BATCH_BYTES_MAX < records::limits::TXN_BYTES_MAX as usize);
@@ -58,12 +54,12 @@ pub(crate) struct Piece {
     kind: PieceKind,
     /// The item's sequence number, or that of the item before a note.
     sequence: u64,
-    /// The note's number, or 0 for an item.
-    note: u64,
+    /// The number of a note.
+    note: Option<u64>,
     wall_ms: u64,
     author: Author,
-    /// The agent who receives a transfer. Otherwise empty.
-    to_agent: String,
+    /// The agent who receives a transfer, unless it goes to a queue.
+    to_agent: Option<String>,
     /// The last item that the author of an end had read, if they stated it.
     read_sequence: Option<u64>,
     /// The entry to add. An envelope can replace it.
@@ -77,8 +73,9 @@ impl Piece {
     fn from_item(item: TranscriptItem) -> Self {
         let mut content = EntryRecord::comment("", true);
         let entry = content.entry_mut();
-        let mut to_agent = String::new();
+        let mut to_agent = None;
         let mut read_sequence = None;
+
         let (kind, author) = match item.content {
             Some(Content::Message(message)) => {
                 entry.text = message.text;
@@ -99,16 +96,17 @@ impl Piece {
                     ChangeKind::Unspecified => PieceKind::Ignored,
                 };
                 entry.text = change.text;
-                to_agent = change.to_agent;
+                to_agent = Some(change.to_agent).filter(|agent| !agent.is_empty());
                 read_sequence = change.read_sequence;
                 (kind, change.by)
             }
             None => (PieceKind::Ignored, None),
         };
+
         Self {
             kind,
             sequence: item.sequence,
-            note: 0,
+            note: None,
             wall_ms: item.wall_ms,
             author: author.unwrap_or_default(),
             to_agent,
@@ -123,10 +121,10 @@ impl Piece {
         Self {
             kind: PieceKind::Note,
             sequence: note.after_sequence,
-            note: note.number,
+            note: Some(note.number),
             wall_ms: note.wall_ms,
             author: note.author.unwrap_or_default(),
-            to_agent: String::new(),
+            to_agent: None,
             read_sequence: None,
             content: EntryRecord::comment(&note.text, false),
             has_envelope: false,
@@ -156,10 +154,6 @@ impl Piece {
     }
 }
 
-pub(crate) fn is_service(author: &Author) -> bool {
-    author.kind() == AuthorKind::Supervisor && author.name == SYSTEM
-}
-
 /// Returns true if staff have opened a conversation outside any ticket, and its customer is silent.
 pub(crate) fn is_started_by_staff(conversation: &ConversationSummary) -> bool {
     conversation.outbound && conversation.thread.is_empty()
@@ -180,18 +174,22 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn new(page: SupervisorServiceGetTranscriptResponse) -> Self {
-        let mut items = Vec::from_iter(page.items.into_iter().map(Piece::from_item));
+        let mut pieces = Vec::from_iter(page.items.into_iter().map(Piece::from_item));
         let mut notes = Vec::from_iter(page.notes.into_iter().map(Piece::from_note));
         let is_complete = page.next_page_token.is_empty();
-        // Either list may continue, so the batch ends with the one that ends first.
-        let ends = [items.last(), notes.last()].into_iter().flatten().map(|last| last.sequence);
-        let end = ends.min().filter(|_| !is_complete).unwrap_or(u64::MAX);
-        items.append(&mut notes);
-        items.retain(|piece| piece.sequence <= end);
-        items.sort_by_key(|piece| (piece.sequence, piece.note));
+
+        // Either list may continue, so an incomplete batch ends with the one that ends first.
+        let ends = [pieces.last(), notes.last()].into_iter().flatten().map(|last| last.sequence);
+        let first_end = ends.min();
+        pieces.append(&mut notes);
+        if !is_complete && let Some(end) = first_end {
+            pieces.retain(|piece| piece.sequence <= end);
+        }
+        pieces.sort_by_key(|piece| (piece.sequence, piece.note));
+
         Self {
             conversation: page.conversation.unwrap_or_default(),
-            pieces: items,
+            pieces,
             is_complete,
             call: None,
             earlier: Vec::new(),
@@ -268,15 +266,26 @@ pub(crate) fn copy(edit: &mut Edit, cursor: &mut CopyCursor, batch: &Batch) {
     let call = batch.call;
     let mut copier = Copier { edit, cursor, conversation, call, observed, actors: BTreeMap::new() };
     copier.track();
+
     for piece in &batch.pieces {
-        copier.take_answer(if piece.kind == PieceKind::Ended { u64::MAX } else { piece.wall_ms });
+        // The answer of a call is no item, so it takes its place among them by its time.
+        if let Some(answered_wall_ms) = copier.uncopied_answer_wall_ms()
+            && (answered_wall_ms < piece.wall_ms || piece.kind == PieceKind::Ended)
+        {
+            copier.take_answer(answered_wall_ms);
+        }
         copier.take(piece, &batch.earlier);
     }
+
+    // The conversation's present state counts only after all the items that have led to it.
     if batch.is_complete {
-        copier.take_answer(u64::MAX);
+        if let Some(answered_wall_ms) = copier.uncopied_answer_wall_ms() {
+            copier.take_answer(answered_wall_ms);
+        }
         copier.observe();
     }
-    copier.finish();
+
+    copier.note_progress();
 }
 
 struct Copier<'a, 'p> {
@@ -297,47 +306,52 @@ impl Copier<'_, '_> {
         if !self.conversation.outbound || self.call.unwrap_or_default().is_inbound {
             self.edit.record.mark_requested();
         }
-        let routing = &mut self.edit.routing;
-        if self.cursor.is_ended || routing.open.iter().any(|open| open.conversation_id == *id) {
+        if self.cursor.is_ended || self.edit.state.has_conversation(id) {
             return;
         }
+
         // A call that an agent places must not be given to the ticket's assignee.
-        let is_for_ticket = self.call.is_none() || routing.needs_conversation(&self.edit.ticket);
+        let edit = &mut *self.edit;
+        let is_for_ticket = self.call.is_none() || edit.state.needs_conversation(&edit.ticket);
         let needs_route = self.conversation.unrouted || (is_for_ticket && !self.cursor.is_first);
-        self.edit.reassigns |= needs_route && routing.open.is_empty();
-        routing.latest_conversation_id.clone_from(id);
-        routing.open.push(OpenConversation {
+        if needs_route && edit.state.conversations().is_empty() {
+            edit.route.reassign();
+        }
+
+        edit.state.add_conversation(OpenConversation {
             conversation_id: id.clone(),
             revision: self.conversation.route_revision,
             priority: self.conversation.priority,
             is_empty: !self.cursor.is_first,
             ..OpenConversation::default()
         });
-        self.edit.link(id);
+        edit.link(id);
     }
 
     fn tracked(&mut self) -> Option<&mut OpenConversation> {
-        let id = &self.conversation.conversation_id;
-        self.edit.routing.open.iter_mut().find(|open| open.conversation_id == *id)
+        self.edit.state.find_conversation_mut(&self.conversation.conversation_id)
     }
 
     /// Returns true if this is the ticket's conversation, and has its latest assignee and queue.
     fn is_current(&self) -> bool {
-        self.edit.routing.open.first().is_some_and(|open| {
+        self.edit.state.conversation().is_some_and(|open| {
             open.conversation_id == self.conversation.conversation_id
                 && open.assignment_revision <= self.conversation.route_revision
                 && !self.conversation.unrouted
         })
     }
 
+    /// Copies one piece in its author's name, and advances the cursor past it.
     fn take(&mut self, piece: &Piece, earlier: &[EntryRecord]) {
         match piece.note {
-            0 => self.cursor.sequence = piece.sequence,
-            note => self.cursor.note = note,
+            None => self.cursor.sequence = piece.sequence,
+            Some(note) => self.cursor.note = note,
         }
+
         let policy = self.edit.policy;
         let known = self.actors.entry((piece.author.kind, piece.author.name.clone()));
         self.edit.actor = known.or_insert_with(|| Actor::of_author(&piece.author, policy)).clone();
+
         match (piece.kind, piece.author.kind()) {
             (PieceKind::Message, _) if mutant!(SyncSkipsEnded) && self.observed.has_ended => {}
             (PieceKind::Message, AuthorKind::Customer) if piece.is_repeat => {}
@@ -368,22 +382,27 @@ impl Copier<'_, '_> {
             (PieceKind::Ended, _) => self.end(piece),
             (PieceKind::Ignored, _) => {}
         }
-        if let Some(open) = self.tracked() {
-            open.is_empty &= piece.kind != PieceKind::Message || piece.is_repeat;
+
+        let is_new_message = piece.kind == PieceKind::Message && !piece.is_repeat;
+        if is_new_message && let Some(open) = self.tracked() {
+            open.is_empty = false;
         }
         self.take_act(piece);
         self.mark_read(piece);
     }
 
-    /// Notes once that the call was answered, if that happened before `wall_ms`.
-    fn take_answer(&mut self, wall_ms: u64) {
-        let answered_wall_ms = self.call.unwrap_or_default().answered_wall_ms;
-        if self.cursor.answered_wall_ms < answered_wall_ms && answered_wall_ms < wall_ms {
-            self.cursor.answered_wall_ms = answered_wall_ms;
-            self.edit.answer_call(answered_wall_ms);
-        }
+    /// Returns when the conversation's latest call was answered, unless the ticket knows that.
+    fn uncopied_answer_wall_ms(&self) -> Option<u64> {
+        let answered_wall_ms = self.call?.answered_wall_ms;
+        (self.cursor.answered_wall_ms < answered_wall_ms).then_some(answered_wall_ms)
     }
 
+    fn take_answer(&mut self, answered_wall_ms: u64) {
+        self.cursor.answered_wall_ms = answered_wall_ms;
+        self.edit.answer_call(answered_wall_ms);
+    }
+
+    /// Returns true if a piece was written while the conversation was a live chat.
     fn was_live(&self, piece: &Piece) -> bool {
         let is_before_leaving =
             self.conversation.left_message && piece.wall_ms <= self.observed.left_wall_ms;
@@ -396,8 +415,8 @@ impl Copier<'_, '_> {
         let entry = content.entry_mut();
         entry.wall_ms = piece.wall_ms;
         entry.conversation_id.clone_from(&self.conversation.conversation_id);
-        entry.conversation_sequence = if piece.note == 0 { piece.sequence } else { 0 };
-        entry.number = u32::try_from(piece.note).unwrap_or_default();
+        entry.conversation_sequence = if piece.note.is_none() { piece.sequence } else { 0 };
+        entry.number = piece.note.and_then(|note| u32::try_from(note).ok()).unwrap_or_default();
         entry.live = self.was_live(piece);
         content
     }
@@ -405,20 +424,25 @@ impl Copier<'_, '_> {
     fn take_customer_message(&mut self, piece: &Piece) {
         let content = self.entry(piece);
         let edit = &mut *self.edit;
+
+        // The clocks of a ticket that was put aside run again from the time of the message.
         if !edit.ticket.is_workable() {
             edit.advance_to(piece.wall_ms);
         }
+
         if edit.exchange.customer_sequence == 0
             && edit.ticket.subject == DEFAULT_SUBJECT
             && let Some(subject) = subject_of(&content)
         {
             edit.ticket.subject = subject;
         }
+
         if self.cursor.has_customer_message || self.cursor.has_agent_present {
             edit.receive(content);
         } else {
             edit.receive_first(content);
         }
+
         if self.cursor.is_first && !self.cursor.has_customer_message {
             self.acknowledge(piece);
         }
@@ -448,17 +472,17 @@ impl Copier<'_, '_> {
         }
         let mut content = EntryRecord::comment(&text, true);
         content.entry_mut().wall_ms = piece.wall_ms;
-        let customer = std::mem::replace(&mut self.edit.actor, Actor::system());
-        self.edit.answer_automatically(content, Purpose::Notice);
-        self.edit.actor = customer;
+        self.edit
+            .acting_as(Actor::system(), |edit| edit.answer_automatically(content, Purpose::Notice));
     }
 
     fn take_staff_message(&mut self, piece: &Piece, earlier: &[EntryRecord]) {
-        let mut content = self.entry(piece);
-        let edit = &mut *self.edit;
         if piece.is_repeat {
             return;
         }
+
+        let mut content = self.entry(piece);
+        let edit = &mut *self.edit;
         let mail = edit.address_reply(earlier);
         content.entry_mut().mail = mail.as_ref().map(|mail| mail.headers.clone());
         edit.respond(content);
@@ -496,6 +520,7 @@ impl Copier<'_, '_> {
         if !self.is_current() || piece.sequence <= self.conversation.routed_sequence {
             return;
         }
+
         let was_live = self.was_live(piece);
         let edit = &mut *self.edit;
         let former = edit.ticket.assignee.clone();
@@ -506,11 +531,11 @@ impl Copier<'_, '_> {
                     edit.note_non_owner();
                     edit.reopen();
                 }
-                edit.follow_agent(&piece.author.name);
+                edit.follow_agent(Some(piece.author.name.as_str()));
                 edit.tell_former_assignee(&former);
             }
             PieceKind::Transferred => {
-                edit.follow_agent(&piece.to_agent);
+                edit.follow_agent(piece.to_agent.as_deref());
                 // An agent who has the conversation sees it go.
                 if self.cursor.agent.is_empty() {
                     edit.tell_former_assignee(&former);
@@ -523,16 +548,17 @@ impl Copier<'_, '_> {
             PieceKind::Requeued if was_live => {
                 edit.ticket.released = !edit.ticket.assignee.is_empty()
             }
-            PieceKind::Requeued if mutant!(LostSessionUnassigns) => edit.follow_agent(""),
+            PieceKind::Requeued if mutant!(LostSessionUnassigns) => edit.follow_agent(None),
             _ => {}
         }
     }
 
     /// Takes over the queue and the priority that intake rules, a bot or a transfer have chosen.
     fn take_placement(&mut self) {
-        if !self.is_current() || self.edit.reassigns {
+        if !self.is_current() || self.edit.route.must_reassign() {
             return;
         }
+
         let conversation = self.conversation;
         let mut changes =
             TicketChanges { queue: Some(conversation.queue.clone()), ..TicketChanges::default() };
@@ -544,113 +570,52 @@ impl Copier<'_, '_> {
             open.priority = conversation.priority;
             changes.priority = conversation.priority;
         }
-        let actor = std::mem::replace(&mut self.edit.actor, Actor::system());
-        self.edit.followed_queue.clone_from(&conversation.queue);
-        self.edit.apply(&changes);
-        self.edit.actor = actor;
+
+        self.edit.route.follow_queue(&conversation.queue);
+        self.edit.acting_as(Actor::system(), |edit| edit.apply(&changes));
     }
 
     fn end(&mut self, piece: &Piece) {
         self.edit.advance_to(piece.wall_ms);
         self.take_placement();
-        let reason = self.conversation.close_reason.as_str();
-        let is_mail = self.edit.ticket.channel() == TicketChannel::Email;
-        let is_by_ticket = reason == FOLLOW_REASON || (is_mail && reason == ANSWERED_REASON);
-        if !is_by_ticket {
-            self.edit.allow_undo();
-        }
-        let status = if is_by_ticket { None } else { self.status_after_end(piece) };
         self.cursor.is_ended = true;
-        let edit = &mut *self.edit;
-        edit.forget(&self.conversation.conversation_id);
-        if is_service(&piece.author) && !is_by_ticket {
-            // An erasure ends a conversation like this, and must not be answered with a new one.
-            edit.routing.is_routed = false;
-        }
-        if edit.routing.open.is_empty() {
-            edit.routing.is_kept = false;
-            // An open ticket stays with its agent, because a new conversation would ring at once.
-            let stays = self.call.is_some() && !is_by_ticket;
-            edit.routing.is_dormant |= stays && !edit.ticket.assignee.is_empty();
-            if let Some(status) = status.filter(|_| edit.ticket.is_workable()) {
-                edit.move_to(status);
-            }
-        }
-    }
 
-    /// Returns the status that follows from the conversation's end, or `None` to keep the status.
-    /// Marks what the end has dealt with as seen.
-    fn status_after_end(&mut self, piece: &Piece) -> Option<TicketStatus> {
-        let edit = &mut *self.edit;
-        if let Some(call) = self.call {
-            return edit.status_after_call(self.conversation, call);
-        }
+        let conversation = self.conversation;
         let cursor = &*self.cursor;
-        let is_by_staff = matches!(piece.author.kind(), AuthorKind::Agent | AuthorKind::Supervisor);
-        // A customer who stops waiting for an agent no longer wants their call either.
-        let stops_waiting = piece.author.kind() == AuthorKind::Customer
-            && cursor.has_left_bot
-            && cursor.agent.is_empty();
-        if edit.routing.awaits_call && !is_by_staff && !stops_waiting {
-            return None;
-        }
-        if is_service(&piece.author) {
-            return None;
-        }
-        let id = &self.conversation.conversation_id;
-        let is_read_known = piece.read_sequence.is_some_and(|item| edit.mark_read_until(id, item));
-        if edit.routing.is_kept {
-            return None;
-        }
-        let last_author = edit.exchange.last_author();
-        let has_left_bot =
-            cursor.has_left_bot || self.conversation.state() == ConversationState::Abandoned;
-        match piece.author.kind() {
-            _ if is_read_known => {}
-            _ if is_by_staff => edit.mark_seen_before_close(piece.wall_ms),
-            AuthorKind::Customer if last_author == ActorKind::Bot && !has_left_bot => {
-                edit.mark_seen_until(piece.wall_ms);
-            }
-            AuthorKind::Customer => edit.keep_for_reading(cursor.has_agent_present),
-            _ if edit.routing.is_left_open => return None,
-            // Only in a live chat do staff reply without choosing a status.
-            _ if last_author == ActorKind::Staff => {
-                return self.observed.is_live.then_some(TicketStatus::Pending);
-            }
-            _ if last_author == ActorKind::Bot && !has_left_bot => {
-                edit.mark_seen_until(piece.wall_ms);
-            }
-            _ if edit.exchange.customer_sequence != 0 => return None,
-            _ => {}
-        }
-        Some(TicketStatus::Resolved)
+        let channel = self.edit.ticket.channel();
+        // Only a conversation that waits in a queue can be abandoned.
+        let is_abandoned = conversation.state() == ConversationState::Abandoned;
+        self.edit.close(&Close {
+            conversation_id: &conversation.conversation_id,
+            cause: CloseCause::of(&piece.author, &conversation.close_reason, channel),
+            wall_ms: piece.wall_ms,
+            read_item: piece.read_sequence,
+            call: self.call,
+            is_live: self.observed.is_live,
+            stayed_with_bot: !cursor.has_left_bot && !is_abandoned,
+            was_waiting: cursor.has_left_bot && cursor.agent.is_empty(),
+            has_agent_present: cursor.has_agent_present,
+        });
     }
 
     /// Takes over the conversation's state, once all that led to it is copied.
     fn observe(&mut self) {
         let observed = self.observed.clone();
         let earlier = self.cursor.observed.replace(observed.clone()).unwrap_or_default();
-        let actor = std::mem::replace(&mut self.edit.actor, Actor::system());
-        self.edit.advance_to(self.edit.policy.now_ms);
         if !observed.has_ended {
             self.cursor.has_left_bot |= !observed.is_with_bot;
             self.cursor.agent.clone_from(&observed.agent);
         }
+
+        let former_actor = std::mem::replace(&mut self.edit.actor, Actor::system());
+        self.edit.advance_to(self.edit.policy.now_ms);
         self.take_placement();
+        self.take_attendance();
+        if earlier.is_live && !observed.is_live {
+            self.take_departure();
+        }
+
         let edit = &mut *self.edit;
-        let first = edit.routing.open.first().map(|open| &open.conversation_id);
-        if *first.unwrap_or(&edit.routing.latest_conversation_id)
-            == self.conversation.conversation_id
-        {
-            edit.routing.is_attended = observed.is_live && observed.left_wall_ms == 0;
-            // From now on, a chat waits for its assignee. A caller who was cut off does not.
-            let is_left = earlier.is_live && !observed.is_live && self.call.is_none();
-            edit.reassigns |= is_left && !edit.ticket.is_unassigned();
-        }
-        // A status that staff chose during a call must not bury the callback that follows it.
-        if self.call.is_some() && earlier.is_live && !observed.is_live && !observed.has_ended {
-            edit.reopen();
-        }
         if self.conversation.left_message && edit.ticket.source() == TicketSource::Conversation {
             edit.ticket.set_source(TicketSource::OfflineMessage);
         }
@@ -658,20 +623,53 @@ impl Copier<'_, '_> {
             self.cursor.is_ended = true;
             edit.forget(&self.conversation.conversation_id);
         }
-        edit.actor = actor;
+        edit.actor = former_actor;
     }
 
-    fn finish(&mut self) {
-        let id = &self.conversation.conversation_id;
-        let mut open = self.edit.routing.open.iter_mut();
-        if let Some(open) = open.find(|open| open.conversation_id == *id) {
-            // A first message has made the conversation wait for another route.
-            self.edit.reassigns |=
-                self.conversation.unrouted && open.revision <= self.conversation.route_revision;
-            open.sequence = self.cursor.sequence;
-            open.is_live = self.observed.is_live;
-            open.is_with_bot = self.observed.is_with_bot;
-            open.awaits_callback = self.call.is_some() && self.observed.agent.is_empty();
+    /// Returns true if this is the ticket's open conversation, or its latest one if none is open.
+    fn is_foremost(&self) -> bool {
+        let state = &self.edit.state;
+        let open_id = state.conversation().map(|open| open.conversation_id.as_str());
+        open_id.or(state.latest_conversation_id())
+            == Some(self.conversation.conversation_id.as_str())
+    }
+
+    fn take_attendance(&mut self) {
+        if self.is_foremost() {
+            let is_present = self.observed.is_live && self.observed.left_wall_ms == 0;
+            let attendance = if is_present { Attendance::Present } else { Attendance::Absent };
+            self.edit.state.observe(attendance);
+        }
+    }
+
+    /// Applies that the customer has left a live chat or call, and now waits for an answer.
+    fn take_departure(&mut self) {
+        if self.call.is_some() {
+            // A status that staff chose during a call must not bury the callback that follows it.
+            if !self.observed.has_ended {
+                self.edit.reopen();
+            }
+        } else if self.is_foremost() && !self.edit.ticket.is_unassigned() {
+            // From now on, a chat waits for its assignee. A caller who was cut off does not.
+            self.edit.route.reassign();
+        }
+    }
+
+    /// Stores in the ticket how far its conversation is copied, and who has it.
+    fn note_progress(&mut self) {
+        let conversation = self.conversation;
+        let edit = &mut *self.edit;
+        let Some(open) = edit.state.find_conversation_mut(&conversation.conversation_id) else {
+            return;
+        };
+        open.sequence = self.cursor.sequence;
+        open.is_live = self.observed.is_live;
+        open.is_with_bot = self.observed.is_with_bot;
+        open.awaits_callback = self.call.is_some() && self.observed.agent.is_empty();
+
+        // A first message has made the conversation wait for another route.
+        if conversation.unrouted && open.revision <= conversation.route_revision {
+            edit.route.reassign();
         }
     }
 }

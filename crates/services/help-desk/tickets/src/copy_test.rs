@@ -9,11 +9,12 @@ use proto_api::v1::{self as api, ConversationState};
 use service_kit::testing::{FixedStaff, MemoryCluster};
 use service_kit::{DAY_MS, Era, MINUTE_MS};
 use ticket_records::model::Policy;
+use ticket_records::state::TicketState;
 
 use crate::copy::{Batch, copy};
 use crate::edit::{Actor, Edit};
 use crate::engine_test::author;
-use crate::stored::{CopyCursor, RoutingState, TicketRecord};
+use crate::stored::{CopyCursor, TicketRecord};
 use crate::v1::{SlaState, Ticket, TicketChanges, TicketChannel, TicketStatus as Status};
 
 const START_MS: u64 = 1_000 * DAY_MS;
@@ -70,7 +71,7 @@ fn with_copy<T>(page: api::SupervisorServiceGetTranscriptResponse, then: fn(Edit
         created_wall_ms: batch.first_wall_ms(),
         ..Ticket::default()
     };
-    let routing = Some(RoutingState { is_routed: true, ..RoutingState::default() });
+    let routing = Some(TicketState::routed().into());
     let record = TicketRecord { ticket: Some(ticket), routing, ..TicketRecord::default() };
     let mut edit = Edit::create(&policy, record, &TicketChanges::default(), Actor::customer());
     copy(&mut edit, &mut CopyCursor::default(), &batch);

@@ -1,10 +1,9 @@
 //! Starts a ticket with its customer's own words, as if they had arrived on its channel. The entry
 //! comes from [`ticket_records::customer_message`].
 
-use proto_api::v1::{OpenRequest, Principal, Refusal};
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::PreviewIntakeRequest;
 use requests::limits::TEXT_BYTES_MAX;
-use requests::validate;
 use service_kit::block_list::{Blocked, matches_of};
 use service_kit::truncate;
 use ticket_records::model::TICKET_THREAD;
@@ -12,6 +11,7 @@ use ticket_records::model::TICKET_THREAD;
 use crate::Service;
 use crate::edit::{Actor, Edit};
 use crate::mail::unproven_id;
+use crate::open_request::{Opening, open_request};
 use crate::stored::EntryRecord;
 use crate::v1::{CreateTicketRequest, Ticket, TicketAttachment, TicketChannel};
 
@@ -52,23 +52,17 @@ impl Service {
         if let Some(blocked) = spellings.iter().flat_map(matches_of).find(blocks) {
             return Ok(Some(RecordedMessage { content, block_id: Some(blocked.id()) }));
         }
+
         let text = format!("{}\n{}", ticket.subject, content.entry().text);
-        let language = Some(ticket.language.clone());
-        let open = OpenRequest {
+        let opening = Opening {
             request_id,
-            account: sender.account,
-            customer: sender.customer,
             // No open conversation has this thread, so the request counts as a new one.
             thread: TICKET_THREAD.to_owned(),
-            display_name: ticket.customer_name.clone(),
-            language: language
-                .filter(|tag| validate::name("language", tag).is_ok())
-                .unwrap_or_default(),
-            queue: request.changes.iter().filter_map(|changes| changes.queue.clone()).collect(),
+            queue: request.changes.as_ref().and_then(|changes| changes.queue.clone()),
             text: truncate(&text, TEXT_BYTES_MAX).to_owned(),
-            asynchronous: true,
-            ..OpenRequest::default()
+            ..Opening::default()
         };
+        let open = open_request(ticket, opening);
         let preview = PreviewIntakeRequest { cell, open: Some(open) };
         let place = self.context.api.call_as_system(&preview).await?;
         if !place.queue.is_empty() {

@@ -133,7 +133,7 @@ impl Edit<'_> {
     /// the resolution that followed it.
     fn reopen_without(&mut self, message: &EntryRecord) {
         let clock = message.undo.as_ref().and_then(|undo| undo.clock.as_ref());
-        self.retracted_wall_ms = clock.map(|clock| clock.replied_wall_ms);
+        self.report_retraction(clock.map(|clock| clock.replied_wall_ms));
         self.reopen();
     }
 
@@ -291,8 +291,7 @@ async fn cancel(
         let channels = service.context.links.channels.get()?;
         channels.cancel(&mut writes, cell, &id, request.sequence).await?;
         let conversation_id = &read.value.entry().conversation_id;
-        let open = &found.value.routing().open;
-        let is_open = open.iter().any(|other| other.conversation_id == *conversation_id);
+        let is_open = found.value.state().has_conversation(conversation_id);
         if is_open && found.value.ticket().channel() == TicketChannel::Messenger {
             // A transcript cannot change, and a resume link shows that of the open conversation.
             // Sync changes the ticket, so this attempt conflicts and the next one commits.

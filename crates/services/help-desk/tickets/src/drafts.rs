@@ -56,20 +56,22 @@ impl Service {
     ) -> Result<Transaction, Refusal> {
         let record =
             DraftRecord { user: user_of(caller), draft: Some(sent), recipient_keys: Vec::new() };
-        Ok(self.replace_draft(cell, record, u64::MAX).await?.0)
+        Ok(self.replace_draft(cell, record, None).await?.0)
     }
 
     /// Returns the writes that store a draft, and its new time. The stored one must not be newer than
-    /// `known_wall_ms`.
+    /// `known_wall_ms`, if that is given.
     async fn replace_draft(
         &self,
         cell: u32,
         mut record: DraftRecord,
-        known_wall_ms: u64,
+        known_wall_ms: Option<u64>,
     ) -> Result<(Transaction, u64), Refusal> {
         let stored = self.context.store.get::<DraftRecord>(cell, &record.id()).await?;
         let stored_wall_ms = stored.as_ref().map_or(0, |found| found.value.draft().saved_wall_ms);
-        if stored_wall_ms > known_wall_ms {
+        if let Some(known_wall_ms) = known_wall_ms
+            && stored_wall_ms > known_wall_ms
+        {
             check_revision("draft", stored_wall_ms, known_wall_ms)?;
         }
         let saved_wall_ms = self.context.now_ms().max(stored_wall_ms + 1);
@@ -138,7 +140,7 @@ async fn save(
             recipient_keys: Vec::from_iter(keys.iter().cloned().chain(customer)),
         };
         let (mut writes, saved_wall_ms) =
-            service.replace_draft(cell, record, given.saved_wall_ms).await?;
+            service.replace_draft(cell, record, Some(given.saved_wall_ms)).await?;
         // No draft may follow the deletion of its ticket.
         if let Some(ticket) = &ticket {
             writes.require_unchanged(ticket);

@@ -13,19 +13,23 @@ use service_kit::{
     Event, Headroom, OutboxMessage, Purpose, ReplyWait, Stored, Transaction, locales, not_allowed,
 };
 use ticket_records::check;
+use ticket_records::clock::earliest;
 use ticket_records::entities::{customer_key, part_id};
 use ticket_records::model::{Policy, label, push_recent, user_of};
+use ticket_records::state::{Attendance, TicketState};
 
-use crate::copy::is_service;
+use crate::close::is_service;
 use crate::event_facts;
-use crate::follow::seems_answered;
+use crate::events::{Reply, TicketEvent};
+use crate::follow::{Route, seems_answered};
+use crate::rules::Occasion;
 use crate::stored::{
-    EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification, RoutingState,
-    RuleState, SlaClock, TicketRecord,
+    EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification, RuleState,
+    SlaClock, TicketRecord,
 };
-use crate::undo::UndoPoint;
+use crate::undo::Undoable;
 use crate::v1::{
-    ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketChanges,
+    ActorKind, EntryKind, FieldChange, NotificationKind, Rule, RuleTrigger, Ticket, TicketChanges,
     TicketChannel, TicketEntry, TicketNotification, TicketSource, TicketStatus,
 };
 
@@ -111,52 +115,42 @@ pub(crate) struct Finished {
 /// A ticket that is being changed.
 pub(crate) struct Edit<'a> {
     pub(crate) policy: &'a Policy,
+    /// Who makes the next change. See [`Self::acting_as`].
     pub(crate) actor: Actor,
+    /// The time of the next change, in Unix milliseconds. It is in the past while Sync copies.
+    now_ms: u64,
+    /// The record as it was read, or `None` for a new ticket.
+    read: Option<Stored<TicketRecord>>,
+
+    // The parts of the record.
     pub(crate) ticket: Ticket,
+    pub(crate) state: TicketState,
     pub(crate) clock: SlaClock,
-    /// The waits that this edit has changed, and that the clock no longer holds.
-    pub(crate) past_waits: Vec<ReplyWait>,
-    /// The time of the reply that this edit has retracted, in Unix milliseconds.
-    pub(crate) retracted_wall_ms: Option<u64>,
-    pub(crate) routing: RoutingState,
     pub(crate) exchange: Exchange,
     pub(crate) mail: MailThread,
     pub(crate) rule_state: RuleState,
     /// The rest of the record.
     pub(crate) record: TicketRecord,
-    /// The time of the next change, in Unix milliseconds. It is in the past while Sync copies.
-    pub(crate) now_ms: u64,
-    /// What has happened in this edit that rules can wait for.
-    pub(crate) triggers: Vec<RuleTrigger>,
-    /// The code of the disposition that has caused this edit, or empty.
-    pub(crate) disposition: String,
-    /// The values that the creator of a new ticket has chosen.
-    pub(crate) given: TicketChanges,
-    /// True if staff have answered the customer in this edit.
-    pub(crate) has_responded: bool,
-    /// True if a person makes this edit with the customer's latest message before them.
-    pub(crate) is_informed: bool,
-    /// True if the message that this edit adds is not the only unseen one.
-    pub(crate) has_several_unseen: bool,
-    /// Set if the actor can undo this edit.
-    pub(crate) undo_point: Option<UndoPoint>,
-    /// True if this edit undoes another.
-    pub(crate) is_undoing: bool,
-    pub(crate) writes: Transaction,
-    /// The new entries.
-    pub(crate) entries: Vec<EntryRecord>,
-    pub(crate) outgoing: Vec<OutboxMessage>,
-    /// The assignee and the queue that the conversation's route already has.
-    pub(crate) followed_assignee: String,
-    pub(crate) followed_queue: String,
-    /// True if the conversation must be given the assignee and the queue even so.
-    pub(crate) reassigns: bool,
+
+    // What has happened in this edit. `finish` draws the consequences.
+    pub(crate) occasion: Occasion,
+    pub(crate) route: Route,
+    pub(crate) undoable: Undoable,
+    /// True if staff have answered the customer.
+    has_responded: bool,
     /// The user who makes this edit, if the ticket was a colleague's before it.
     pub(crate) non_owner: Option<String>,
-    /// The record as it was read, or `None` for a new ticket.
-    read: Option<Stored<TicketRecord>>,
-    pub(crate) notifications: Vec<Notification>,
+    /// The waits that have changed, and that the clock no longer holds.
+    past_waits: Vec<ReplyWait>,
+    /// The time of the reply that was retracted, in Unix milliseconds.
+    retracted_wall_ms: Option<u64>,
+
+    // What commits with the record.
+    entries: Vec<EntryRecord>,
     events: Vec<Event>,
+    pub(crate) notifications: Vec<Notification>,
+    pub(crate) outgoing: Vec<OutboxMessage>,
+    pub(crate) writes: Transaction,
 }
 
 /// Checks that a ticket is not merged.
@@ -220,15 +214,17 @@ impl<'a> Edit<'a> {
             ticket.queue = policy.default_queue(&ticket.account);
         }
         ticket.tier = 1;
+
         if !(1..=policy.now_ms).contains(&ticket.created_wall_ms) {
             ticket.created_wall_ms = policy.now_ms;
         }
         edit.now_ms = ticket.created_wall_ms;
         ticket.created_by.clone_from(&edit.actor.user);
         edit.involve(&edit.actor.user.clone());
+
         edit.log(EntryKind::Created, "");
         edit.set(given);
-        edit.given = given.clone();
+        edit.occasion.set_given(given);
         edit
     }
 
@@ -237,35 +233,72 @@ impl<'a> Edit<'a> {
         Self {
             policy,
             actor,
-            followed_assignee: ticket.assignee.clone(),
-            followed_queue: ticket.queue.clone(),
-            reassigns: false,
-            non_owner: None,
+            now_ms: policy.now_ms,
+            read: None,
+            route: Route::of(&ticket),
             ticket,
+            state: record.routing.take().unwrap_or_default().into(),
             clock: record.clock.take().unwrap_or_default(),
-            past_waits: Vec::new(),
-            retracted_wall_ms: None,
-            routing: record.routing.take().unwrap_or_default(),
             exchange: record.exchange.take().unwrap_or_default(),
             mail: record.mail.take().unwrap_or_default(),
             rule_state: record.rule_state.take().unwrap_or_default(),
             record,
-            now_ms: policy.now_ms,
-            triggers: Vec::new(),
-            disposition: String::new(),
-            given: TicketChanges::default(),
+            occasion: Occasion::default(),
+            undoable: Undoable::No,
             has_responded: false,
-            is_informed: false,
-            has_several_unseen: false,
-            undo_point: None,
-            is_undoing: false,
-            writes: Transaction::default(),
+            non_owner: None,
+            past_waits: Vec::new(),
+            retracted_wall_ms: None,
             entries: Vec::new(),
-            outgoing: Vec::new(),
-            read: None,
-            notifications: Vec::new(),
             events: Vec::new(),
+            notifications: Vec::new(),
+            outgoing: Vec::new(),
+            writes: Transaction::default(),
         }
+    }
+
+    /// Makes some changes in another actor's name.
+    pub(crate) fn acting_as<T>(&mut self, actor: Actor, act: impl FnOnce(&mut Self) -> T) -> T {
+        let former = std::mem::replace(&mut self.actor, actor);
+        let result = act(self);
+        self.actor = former;
+        result
+    }
+
+    /// Returns the time of the next change, in Unix milliseconds. See [`Self::advance_to`].
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    /// Returns the entries that this edit has added.
+    pub(crate) fn entries(&self) -> &[EntryRecord] {
+        &self.entries
+    }
+
+    /// Returns the entry at this position in [`Self::entries`].
+    pub(crate) fn entry_mut(&mut self, position: usize) -> Option<&mut TicketEntry> {
+        self.entries.get_mut(position).map(EntryRecord::entry_mut)
+    }
+
+    /// Returns true if staff have answered the customer in this edit.
+    pub(crate) fn has_responded(&self) -> bool {
+        self.has_responded
+    }
+
+    /// Notes that staff have answered the customer, and so have the last word.
+    pub(crate) fn note_response(&mut self) {
+        self.has_responded = true;
+        self.exchange.set_last_author(ActorKind::Staff);
+    }
+
+    /// Tells the reports of a wait that the clock no longer holds.
+    pub(crate) fn report_past_wait(&mut self, wait: ReplyWait) {
+        self.past_waits.push(wait);
+    }
+
+    /// Tells the reports that a reply or a resolution from this time no longer stands.
+    pub(crate) fn report_retraction(&mut self, wall_ms: Option<u64>) {
+        self.retracted_wall_ms = wall_ms;
     }
 
     pub(crate) fn is_new(&self) -> bool {
@@ -313,20 +346,17 @@ impl<'a> Edit<'a> {
     }
 
     fn announce_comment(&mut self, sequence: u32, is_public: bool) {
-        if !self.is_new() {
-            let sequence = sequence.to_string();
-            let public = is_public.to_string();
-            let mut facts = vec![("sequence", &*sequence), ("public", &*public)];
-            let waiting = self.routing.open.first().map(|open| open.conversation_id.clone());
-            let is_reply = is_public && self.actor.kind == ActorKind::Staff;
-            let replier =
-                if is_reply { self.reported_name(&self.actor.user) } else { String::new() };
-            if !replier.is_empty() {
-                facts.push(("replier", &replier));
-                facts.extend(waiting.as_deref().map(|id| ("conversation", id)));
-            }
-            self.emit("ticket.commented", &facts);
+        // The event of its creation covers a new ticket's comments.
+        if self.is_new() {
+            return;
         }
+
+        let is_reply = is_public && self.actor.kind == ActorKind::Staff;
+        let replier = if is_reply { self.reported_name(&self.actor.user) } else { String::new() };
+        let conversation_id = self.state.conversation().map(|open| open.conversation_id.clone());
+        let reply = Reply { replier: &replier, conversation_id: conversation_id.as_deref() };
+        let reply = (!replier.is_empty()).then_some(reply);
+        self.emit(TicketEvent::Commented { sequence, is_public, reply });
     }
 
     /// Adds a timeline entry by the current actor.
@@ -337,14 +367,8 @@ impl<'a> Edit<'a> {
     }
 
     /// Adds an event. [`Self::finish`] adds the facts that all events have.
-    pub(crate) fn emit(&mut self, kind: &str, data: &[(&str, &str)]) {
-        let fact = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        self.events.push(Event {
-            kind: kind.to_owned(),
-            subject: self.ticket.ticket_id.clone(),
-            principal: self.actor.label.clone(),
-            data: data.iter().map(fact).collect(),
-        });
+    pub(crate) fn emit(&mut self, event: TicketEvent<'_>) {
+        self.events.push(event.to_event(&self.ticket.ticket_id, &self.actor.label));
     }
 
     /// Notifies users other than the actor, which also lets them see the ticket.
@@ -382,7 +406,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn notify_or_supervisors(&mut self, kind: NotificationKind, users: &[String]) {
         if users.is_empty() {
             // Supervisors watch queues on the wallboard, and a backlog would flood them.
-            if !self.routing.is_routed || self.actor.kind == ActorKind::Staff {
+            if !self.state.is_routed() || self.actor.kind == ActorKind::Staff {
                 self.notify_supervisors(kind);
             }
             return;
@@ -458,10 +482,8 @@ impl<'a> Edit<'a> {
 
     pub(crate) fn log_escalation(&mut self, before: &Ticket, reason: &str) {
         self.log(EntryKind::Escalated, reason).changes = differences(before, &self.ticket);
-        let tier = self.ticket.tier.to_string();
-        let to_supervisor = (self.ticket.with_supervisor && !before.with_supervisor).to_string();
-        let data = [("tier", &*tier), ("toSupervisor", &*to_supervisor)];
-        self.emit("ticket.escalated", &data);
+        let is_to_supervisor = self.ticket.with_supervisor && !before.with_supervisor;
+        self.emit(TicketEvent::Escalated { tier: self.ticket.tier, is_to_supervisor });
     }
 
     /// Applies validated changes, and records them in the timeline.
@@ -478,6 +500,7 @@ impl<'a> Edit<'a> {
         self.log_changes(&before);
     }
 
+    /// Sets the status, unless that [would bury](Self::would_bury) an unseen message.
     pub(crate) fn move_to(&mut self, status: TicketStatus) {
         self.apply(&TicketChanges { status: status.into(), ..TicketChanges::default() });
     }
@@ -501,6 +524,7 @@ impl<'a> Edit<'a> {
         if !changes.link_conversation_id.is_empty() {
             self.link(&changes.link_conversation_id);
         }
+
         let sets_status = changes.status != 0 && !self.would_bury(changes.status());
         let ticket = &mut self.ticket;
         for (value, given) in [
@@ -518,6 +542,7 @@ impl<'a> Edit<'a> {
         if changes.priority != 0 {
             ticket.priority = changes.priority;
         }
+
         ticket.tags.retain(|tag| !changes.remove_tags.contains(tag));
         for tag in &changes.add_tags {
             if ticket.tags.len() < check::TAGS_MAX && !ticket.tags.contains(tag) {
@@ -527,6 +552,7 @@ impl<'a> Edit<'a> {
         ticket.tags.sort();
         ticket.fields.extend(changes.fields.clone());
         ticket.fields.retain(|_, value| !value.is_empty());
+
         // This comes last, because the queue decides who may have the ticket.
         if let Some(assignee) = &changes.assignee {
             self.assign(assignee);
@@ -547,12 +573,16 @@ impl<'a> Edit<'a> {
 
     /// Removes a conversation from the open ones, and returns true if it was among them.
     pub(crate) fn forget(&mut self, conversation_id: &str) -> bool {
-        let routing = &mut self.routing;
-        let count = routing.open.len();
         // The next conversation takes the place of the first, and has no route yet.
-        self.reassigns |= count > 1 && routing.open[0].conversation_id == conversation_id;
-        routing.open.retain(|open| open.conversation_id != conversation_id);
-        routing.open.len() < count
+        if let [first, _, ..] = self.state.conversations()
+            && first.conversation_id == conversation_id
+        {
+            self.route.reassign();
+        }
+
+        let was_open = self.state.has_conversation(conversation_id);
+        self.state.remove_conversation(conversation_id);
+        was_open
     }
 
     /// Keeps the ticket active beyond the end of its conversation. Returns false if it is merged or
@@ -564,7 +594,7 @@ impl<'a> Edit<'a> {
         }
         push_recent(&mut self.record.applied, cause, APPLIED_MAX);
         self.ticket.set_source(source);
-        self.routing.is_kept = !self.routing.open.is_empty();
+        self.state.keep();
         if !self.ticket.is_active() {
             self.reopen();
         }
@@ -578,77 +608,101 @@ impl<'a> Edit<'a> {
         Job::new(job_id, kind, id.clone(), self.policy.now_ms)
     }
 
-    /// Completes the edit.
+    /// Completes the edit: runs the rules, tells everyone concerned, and plans what comes next.
     pub(crate) fn finish(mut self) -> Finished {
         let before = self.read.as_ref().map(|read| read.value.ticket().clone());
+        let before = before.as_ref();
+        let rules = self.policy.rules();
+
+        // First come the changes that follow from the edit, because the rules must see them.
+        self.complete_changes(before);
+        self.announce_live_lines();
+        if !self.is_undoing() {
+            self.automate(&rules, before);
+        }
+        // Other edits leave this to the timer, because this node may not know a new user yet.
+        if before.is_none_or(|old| !old.is_active() || old.queue != self.ticket.queue) {
+            self.drop_lost_assignee();
+        }
+
+        // The values are final now, so people hear only of the net difference.
+        self.announce_assignee(before);
+        self.announce_changes(before);
+        self.conclude_resolution();
+        self.inform_assignee(before);
+        self.inform_customer(before);
+        self.conclude_privacy(before);
+        self.conclude_following(before);
+        self.conclude_undo(before);
+
+        // The deadline decides the release, and both are part of the conversation's route.
+        self.settle_clock();
+        let release_ms = self.plan_release(before);
+        self.conclude_taking(before);
+        self.plan_conversation();
+        self.plan_merge();
+        self.plan_next_messages();
+        self.plan_mail();
+        self.plan_timer(&rules, release_ms);
+
+        self.into_writes()
+    }
+
+    /// Makes the changes that the edit implies.
+    fn complete_changes(&mut self, before: Option<&Ticket>) {
         if self.ticket.is_active() {
             self.restore_from_spam();
-            let is_reopened = before.as_ref().is_some_and(|before| !before.is_active());
-            if is_reopened && self.exchange.is_unanswered() && !self.is_undoing {
+
+            // A customer who has never had a reply waits again. An undo restores its own wait.
+            let is_reopened = before.is_some_and(|before| !before.is_active());
+            if is_reopened && self.exchange.is_unanswered() && !self.is_undoing() {
                 self.resume_wait();
             }
         }
+
         self.leave_removed_queue();
         if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);
         }
-        // The lines of a live chat that are copied together share one event.
+    }
+
+    /// Adds one event for all the lines of a live chat that were copied together.
+    fn announce_live_lines(&mut self) {
         let last_live = self.entries.iter().map(EntryRecord::entry).rfind(|entry| entry.live);
         if let Some(entry) = last_live.filter(|entry| entry.copied_from.is_empty()) {
             self.announce_comment(entry.sequence, entry.public);
         }
-        let rules = self.policy.rules();
-        if !self.is_undoing {
-            self.automate(&rules, before.as_ref());
-        }
-        // Other edits leave this to the timer, because this node may not know a new user yet.
-        if before.as_ref().is_none_or(|old| !old.is_active() || old.queue != self.ticket.queue) {
-            self.drop_lost_assignee();
-        }
-        self.conclude(before.as_ref());
-        self.inform_assignee(before.as_ref());
-        self.inform_customer(before.as_ref());
-        self.conclude_privacy(before.as_ref());
-        self.conclude_following(before.as_ref());
-        self.conclude_undo(before.as_ref());
-        self.settle_clock();
-        let release_ms = self.plan_release(before.as_ref());
-        self.conclude_taking(before.as_ref());
-        self.plan_conversations();
-        self.plan_mail();
-        let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };
-        let rule_ms = self.rule_state.next_due_ms(self.policy, &self.ticket, &rules);
-        let due = [self.sla_due_ms(), wake_ms, rule_ms, release_ms]
-            .into_iter()
-            .filter(|due_ms| *due_ms != 0)
-            .min();
-        self.record.due_wall_ms = due.filter(|_| self.ticket.is_active()).unwrap_or(0);
-        self.into_writes()
     }
 
-    /// Shows the open conversation in the ticket, and adds the jobs that continue the edit elsewhere.
-    fn plan_conversations(&mut self) {
+    /// Shows the open conversation in the ticket, and adds the job that makes it follow the edit.
+    fn plan_conversation(&mut self) {
         self.note_replier();
         let has_new_route = self.revise_route();
-        let routing = &mut self.routing;
-        if routing.open.is_empty() {
-            routing.is_left_open = false;
-            routing.is_attended = false;
-        }
-        routing.is_kept &= self.ticket.is_workable();
-        let open = routing.open.first().cloned().unwrap_or_default();
+        self.state.settle(&self.ticket);
+
+        let open = self.state.conversation().cloned().unwrap_or_default();
         self.ticket.conversation_id = open.conversation_id;
         self.ticket.conversation_sequence = open.sequence;
         self.ticket.live = open.is_live;
         self.ticket.with_bot = open.is_with_bot;
+
+        let mut conversations = self.state.conversations().iter();
         let may_be_withheld =
-            self.routing.open.iter().any(|open| seems_answered(open, &self.ticket, &self.exchange));
-        if has_new_route || may_be_withheld || self.routing.lags(&self.ticket) {
+            conversations.any(|open| seems_answered(open, &self.ticket, &self.exchange));
+        if has_new_route || may_be_withheld || self.state.lags(&self.ticket) {
             self.writes.put(&Job::follow(&self.ticket.ticket_id, self.policy.now_ms));
         }
+    }
+
+    /// Adds the job that copies a merged ticket's new entries to the remaining one.
+    fn plan_merge(&mut self) {
         if self.ticket.status() == TicketStatus::Merged && !self.entries.is_empty() {
             self.writes.put(&Job::merge(&self.ticket.ticket_id, self.policy.now_ms));
         }
+    }
+
+    /// Makes this the ticket that the customer's next messages join. A messenger has no threads.
+    fn plan_next_messages(&mut self) {
         let is_messenger = self.ticket.channel() == TicketChannel::Messenger;
         // A stranger's request must not take the customer's next messages from their own ticket.
         let is_latest = (self.is_new() && !self.record.is_doubtful) || self.has_responded;
@@ -660,65 +714,78 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Acts on the net difference that the edit makes.
-    fn conclude(&mut self, before: Option<&Ticket>) {
-        let assignee = [self.ticket.assignee.clone()];
-        if before.is_none_or(|before| before.assignee != assignee[0]) {
-            self.involve(&assignee[0]);
-            if assignee[0] != self.followed_assignee {
-                self.notify(NotificationKind::Assigned, &assignee);
-                self.tell_former_assignee(&self.followed_assignee.clone());
-            }
+    /// Sets the ticket's timer to its next SLA step, end of a snooze, time rule or release.
+    fn plan_timer(&mut self, rules: &[Rule], release_ms: u64) {
+        let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };
+        let rule_ms = self.rule_state.next_due_ms(self.policy, &self.ticket, rules);
+        let due_ms = earliest([self.sla_due_ms(), wake_ms, rule_ms, release_ms]);
+        self.record.due_wall_ms = if self.ticket.is_active() { due_ms } else { 0 };
+    }
+
+    /// Tells a new assignee and the former one.
+    fn announce_assignee(&mut self, before: Option<&Ticket>) {
+        let assignee = self.ticket.assignee.clone();
+        if before.is_some_and(|before| before.assignee == assignee) {
+            return;
         }
-        let changed = before.map(|before| differences(before, &self.ticket));
-        match changed.map(|all| Vec::from_iter(all.into_iter().map(|change| change.field))) {
-            None => {
-                self.ticket.revision = 1;
-                let source = self.ticket.source().as_str_name();
-                let source = source.trim_start_matches("TICKET_SOURCE_").to_lowercase();
-                self.emit("ticket.created", &[("source", &source)]);
-            }
-            // A status that staff chose before a customer's reply must not bury it.
-            Some(fields) if fields.is_empty() => {
-                let is_moved = before.is_some_and(|before| {
-                    before.snoozed_until_wall_ms != self.ticket.snoozed_until_wall_ms
-                });
-                if is_moved || self.triggers.contains(&RuleTrigger::CustomerReplied) {
-                    self.ticket.revision = self.policy.era.next(self.ticket.revision);
-                }
-            }
-            Some(fields) => {
-                self.ticket.revision = self.policy.era.next(self.ticket.revision);
-                let changed = fields.join(",");
-                let conversations = self.ticket.conversation_ids.join(",");
-                let mut facts = vec![("changed", changed.as_str())];
-                if fields.iter().any(|field| field == "spam") {
-                    facts.push(("conversations", conversations.as_str()));
-                }
-                self.emit("ticket.updated", &facts);
-            }
-        }
-        if self.ticket.is_active() {
-            self.ticket.resolved_wall_ms = 0;
-        } else if self.ticket.resolved_wall_ms == 0 {
-            self.conclude_resolution();
+        self.involve(&assignee);
+
+        // A change that came from the conversation was announced when it was copied.
+        let former = self.route.assignee().to_owned();
+        if assignee != former {
+            self.notify(NotificationKind::Assigned, &[assignee]);
+            self.tell_former_assignee(&former);
         }
     }
 
+    /// Gives a changed ticket its next revision and its event.
+    fn announce_changes(&mut self, before: Option<&Ticket>) {
+        let Some(before) = before else {
+            self.ticket.revision = 1;
+            self.emit(TicketEvent::Created { source: self.ticket.source() });
+            return;
+        };
+        let changes = differences(before, &self.ticket);
+        let changed = Vec::from_iter(changes.into_iter().map(|change| change.field));
+
+        // A reply counts too, so that a status that staff chose before it cannot bury it.
+        let has_replied = self.occasion.has(RuleTrigger::CustomerReplied);
+        let has_new_snooze = before.snoozed_until_wall_ms != self.ticket.snoozed_until_wall_ms;
+        if !changed.is_empty() || has_replied || has_new_snooze {
+            self.ticket.revision = self.policy.era.next(self.ticket.revision);
+        }
+
+        if !changed.is_empty() {
+            let is_about_spam = before.spam != self.ticket.spam;
+            let conversation_ids = self.ticket.conversation_ids.clone();
+            let spam_conversation_ids = is_about_spam.then_some(conversation_ids.as_slice());
+            self.emit(TicketEvent::Updated { changed: &changed, spam_conversation_ids });
+        }
+    }
+
+    /// Records the resolution if this edit has resolved the ticket, and starts what follows from it.
     fn conclude_resolution(&mut self) {
+        if self.ticket.is_active() {
+            self.ticket.resolved_wall_ms = 0;
+            return;
+        }
+        let was_resolved_before = self.ticket.resolved_wall_ms != 0;
+        if was_resolved_before {
+            return;
+        }
+
         self.ticket.resolved_wall_ms = self.policy.now_ms;
         self.ticket.with_supervisor = false;
         self.resolve_clock();
-        self.routing.awaits_call = false;
-        let flag = |is_set: bool| if is_set { "true" } else { "" };
-        let conversation_id = self.routing.latest_conversation_id.clone();
-        let mut facts = vec![
-            ("conversation", conversation_id.as_str()),
-            ("staffReplied", flag(self.exchange.reply_sequence != 0)),
-            ("attended", flag(self.routing.is_attended)),
-        ];
-        facts.retain(|(_, value)| !value.is_empty());
-        self.emit("ticket.resolved", &facts);
+        self.state.cancel_call();
+
+        let conversation_id = self.state.latest_conversation_id().map(str::to_owned);
+        self.emit(TicketEvent::Resolved {
+            conversation_id: conversation_id.as_deref(),
+            has_staff_reply: self.exchange.reply_sequence != 0,
+            is_attended: self.state.attendance() == Attendance::Present,
+        });
+
         if self.ticket.problem {
             let mut job = self.job(JobKind::ResolveLinked);
             job.text =
@@ -744,9 +811,10 @@ impl<'a> Edit<'a> {
         if is_moved || has_comment {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if !is_moved || has_comment || self.routing.is_routed || self.is_undoing {
+        if !is_moved || has_comment || self.state.is_routed() || self.is_undoing() {
             return;
         }
+
         let is_by_staff = self.actor.kind == ActorKind::Staff;
         let text = progress_message(before, &self.ticket, is_by_staff);
         let is_change = |content: &EntryRecord| {
@@ -763,6 +831,7 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Puts the record together again, and adds all that commits with it.
     fn into_writes(mut self) -> Finished {
         if !self.entries.is_empty() {
             self.ticket.updated_wall_ms = self.policy.now_ms;
@@ -771,12 +840,13 @@ impl<'a> Edit<'a> {
         for message in &mut self.outgoing {
             message.mail.alias.clone_from(&self.mail.alias);
         }
+
         let ticket = self.ticket;
         let mut record = self.record;
         let mut writes = self.writes;
         record.ticket = Some(ticket.clone());
         record.clock = Some(self.clock);
-        record.routing = Some(self.routing);
+        record.routing = Some(self.state.into());
         record.exchange = Some(self.exchange);
         record.mail = Some(self.mail);
         record.rule_state = Some(self.rule_state);
@@ -786,6 +856,7 @@ impl<'a> Edit<'a> {
             let is_finished = !ticket.is_active() && read.value.ticket().status != ticket.status;
             writes.use_headroom(if is_finished { Headroom::Reserve } else { Headroom::Traffic });
         }
+
         let id = &ticket.ticket_id;
         for content in &self.entries {
             writes.put(content);
@@ -797,10 +868,12 @@ impl<'a> Edit<'a> {
                 content.notification_id =
                     format!("{}/{at:02}/{kind}", part_id(id, record.last_sequence));
             }
-            (content.ticket_id, content.subject) = (id.clone(), ticket.subject.clone());
+            content.ticket_id.clone_from(id);
+            content.subject.clone_from(&ticket.subject);
             notification.audience = Some(record.audience());
             crate::notifications::put(&mut writes, &notification, &self.actor.user);
         }
+
         let before = self.read.as_ref().map(|read| &read.value);
         let clock_events =
             event_facts::clock_events(before, &record, self.past_waits, self.retracted_wall_ms);
@@ -809,6 +882,7 @@ impl<'a> Edit<'a> {
             event.data.extend(facts.iter().cloned());
             writes.event(event);
         }
+
         Finished { writes, ticket, outgoing: self.outgoing }
     }
 }

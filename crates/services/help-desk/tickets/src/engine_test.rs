@@ -20,7 +20,7 @@ use requests::methods::Handlers;
 use service_kit::testing::MemoryStore;
 use service_kit::{Event, contended, has_ended, locate_conversation};
 
-use crate::copy::ANSWERED_REASON;
+use crate::close::ANSWERED_REASON;
 use crate::fixture_test::LINE;
 
 /// A queue that every agent can serve.

@@ -8,6 +8,7 @@ use ticket_records::check;
 use ticket_records::entities::parts;
 
 use crate::Service;
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::list::ENTRIES_PER_PAGE;
 use crate::stored::EntryRecord;
@@ -123,8 +124,8 @@ impl Dialogues for Service {
             self.visible(id, caller).await?
         };
         let ticket = found.value.ticket();
-        if ticket.live && !is_conversation {
-            self.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
+        if !is_conversation {
+            self.up_to_date(&found, CatchUp::IfLive).await?;
         }
         let mut messages = Vec::new();
         for content in self.latest_entries(&found.value, ENTRIES_PER_PAGE).await? {

@@ -3,27 +3,29 @@
 //! The ticket owns the assignee, the queue, the priority and the deadline, and passes them to the
 //! engine as a route with a revision.
 //!
-//! Invariant: a ticket that [needs a conversation](RoutingState::needs_conversation) has exactly one,
-//! and every conversation is routed or ended. An edit that breaks this adds a job that restores it.
+//! Invariant: a ticket that [needs a conversation](ticket_records::state::TicketState::needs_conversation)
+//! has exactly one, and every conversation is routed or ended. An edit that breaks this adds a job
+//! that restores it.
 
 use proto_api::v1::{
-    Attachment, ConversationSummary, EndConversationRequest, ErrorReason, OpenRequest,
-    PickConversationRequest, Principal, Refusal, Role, SendRequest,
+    Attachment, ConversationSummary, EndConversationRequest, ErrorReason, PickConversationRequest,
+    Refusal, SendRequest,
 };
 use proto_internal::raft::v1::route_conversation_request::Assignee;
 use proto_internal::raft::v1::{AnswerConversationRequest, RouteConversationRequest};
-use requests::errors::{is_conversation_over, is_target_unavailable, is_transient, refusal};
+use requests::errors::{is_target_unavailable, is_transient, refusal};
 use requests::validate;
 use service_kit::{
     CELL_WAIT, Entity as _, Transaction, UnverifiedAccess, contended, locate_conversation,
     not_allowed, owner,
 };
-use ticket_records::model::user_of;
 
 use crate::Service;
-use crate::copy::{FOLLOW_REASON, SYSTEM};
+use crate::close::{FOLLOW_REASON, SYSTEM};
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::messages::Comment;
+use crate::open_request::{Opening, open_request};
 use crate::stored::{EntryRecord, Exchange, OpenConversation, TicketRecord};
 use crate::v1::{ActorKind, Ticket, TicketAttachment, TicketChanges, TicketChannel};
 
@@ -32,36 +34,85 @@ const CUSTOMER_STREAK_MAX: u32 = 50;
 /// How long an unknown queue counts as a new one that has not reached this node yet.
 const NEW_QUEUE_MS: u64 = 10_000;
 
+/// The assignee and the queue that the open conversation has, so that an edit sends it only news.
+#[derive(Debug)]
+pub(crate) struct Route {
+    assignee: String,
+    queue: String,
+    must_reassign: bool,
+}
+
+impl Route {
+    /// Returns the route of a ticket's conversation at the start of an edit.
+    pub(crate) fn of(ticket: &Ticket) -> Self {
+        Self {
+            assignee: ticket.assignee.clone(),
+            queue: ticket.queue.clone(),
+            must_reassign: false,
+        }
+    }
+
+    pub(crate) fn assignee(&self) -> &str {
+        &self.assignee
+    }
+
+    /// Notes an assignee that comes from the conversation, and so need not be sent to it.
+    pub(crate) fn follow_assignee(&mut self, user: &str) {
+        user.clone_into(&mut self.assignee);
+    }
+
+    /// Notes a queue that comes from the conversation, and so need not be sent to it.
+    pub(crate) fn follow_queue(&mut self, queue: &str) {
+        queue.clone_into(&mut self.queue);
+    }
+
+    /// Sends the conversation the ticket's assignee and queue, even if they have not changed.
+    pub(crate) fn reassign(&mut self) {
+        self.must_reassign = true;
+    }
+
+    pub(crate) fn must_reassign(&self) -> bool {
+        self.must_reassign
+    }
+
+    fn differs_from(&self, ticket: &Ticket) -> bool {
+        self.must_reassign || ticket.assignee != self.assignee || ticket.queue != self.queue
+    }
+}
+
 impl Edit<'_> {
     /// Notes whose mail has answered the open conversation. The engine knows the replies that were
     /// written into it.
     pub(crate) fn note_replier(&mut self) {
-        let Some(open) = self.routing.open.first_mut() else {
+        let mut entries = self.entries().iter().map(EntryRecord::entry);
+        let reply = entries.find(|entry| entry.sequence == self.exchange.reply_sequence);
+        let mailed_reply = reply.filter(|reply| reply.conversation_id.is_empty());
+        let replier = mailed_reply.map(|reply| reply.actor.clone());
+
+        let Some(open) = self.state.conversation_mut() else {
             return;
         };
-        let mut entries = self.entries.iter().map(EntryRecord::entry);
-        let reply = entries.find(|entry| entry.sequence == self.exchange.reply_sequence);
         if self.ticket.awaits_reply || self.ticket.channel() != TicketChannel::Email {
-            open.replier.clear();
-        } else if let Some(reply) = reply.filter(|reply| reply.conversation_id.is_empty()) {
-            open.replier.clone_from(&reply.actor);
+            open.set_answered_by(None);
+        } else if let Some(replier) = &replier {
+            open.set_answered_by(Some(replier.as_str()));
         }
     }
 
     /// Gives the open conversation's route a new revision if it has changed, and then returns true.
     pub(crate) fn revise_route(&mut self) -> bool {
-        let Some(open) = self.routing.open.first_mut() else {
+        let Some(open) = self.state.conversation_mut() else {
             return false;
         };
+
         let ticket = &self.ticket;
-        let reassigns = self.reassigns
-            || ticket.assignee != self.followed_assignee
-            || ticket.queue != self.followed_queue;
+        let reassigns = self.route.differs_from(ticket);
         let due_wall_ms = ticket.reply_due_ms();
         let has_new_deadline = due_wall_ms != 0 && due_wall_ms != open.due_wall_ms;
         if !reassigns && !has_new_deadline && ticket.priority == open.priority {
             return false;
         }
+
         // The time keeps revisions increasing after a restore has taken the ticket back.
         open.revision = self.policy.now_ms.max(open.revision + 1);
         open.priority = ticket.priority;
@@ -82,8 +133,8 @@ pub(crate) fn seems_answered(
 ) -> bool {
     let id = &open.conversation_id;
     let ends_with_reply = exchange.latest_reply.as_ref().is_some_and(|reply| {
-        let has_later_message = exchange.customer_conversation_id == *id
-            && (reply.item..=open.sequence).contains(&exchange.customer_item);
+        let is_later = |item: u64| (reply.item..=open.sequence).contains(&item);
+        let has_later_message = exchange.customer_item_in(id).is_some_and(is_later);
         reply.conversation_id == *id && !has_later_message
     });
     ends_with_reply && ticket.awaits_reply && !open.is_live && !open.is_with_bot
@@ -100,15 +151,15 @@ pub(crate) fn taken() -> Refusal {
 }
 
 /// A message for a transcript.
-struct Line {
-    message_id: String,
-    text: String,
-    files: Vec<Attachment>,
+pub(crate) struct Line {
+    pub(crate) message_id: String,
+    pub(crate) text: String,
+    pub(crate) files: Vec<Attachment>,
 }
 
 impl Line {
     /// Returns the line of a comment, if a transcript can hold it.
-    fn of(comment: &Comment) -> Result<Self, Refusal> {
+    pub(crate) fn of(comment: &Comment) -> Result<Self, Refusal> {
         let line = Self {
             message_id: comment.message_id.clone(),
             text: comment.text.clone(),
@@ -122,38 +173,45 @@ impl Service {
     /// Opens, routes and ends conversations until they match their ticket.
     pub(crate) async fn follow(&self, id: &str) -> Result<(), Refusal> {
         let record = self.read(id).await?.1.value;
-        if record.routing().open.is_empty() {
-            if record.routing().needs_conversation(record.ticket()) {
+        let state = record.state();
+        if state.conversations().is_empty() {
+            if state.needs_conversation(record.ticket()) {
                 let opened = self.open_conversation(&record, None).await?;
                 self.sync(&opened).await?;
             }
             return Ok(());
         }
+
         // This is read first, because the end of a call can leave a request for a callback.
         let is_in_call = self.is_in_call(&record).await?;
-        // The ticket must have the customer's latest messages before it decides.
-        let mut conversations = Vec::new();
-        for open in &record.routing().open {
-            conversations.extend(self.sync_open(id, &open.conversation_id).await?);
+
+        // The ticket must have the latest messages of all its conversations before it decides.
+        let mut summaries = Vec::new();
+        for open in state.conversations() {
+            summaries.extend(self.sync_open(id, &open.conversation_id).await?);
         }
         let record = self.read(id).await?.1.value;
-        let routing = record.routing();
+        let state = record.state();
+        let ticket = record.ticket();
+
         // Only a caller who still waits is routed. Everything else is tried again after the call.
         let is_waiting =
-            conversations.iter().all(|found| !found.asynchronous && owner(found).is_empty());
-        if is_in_call && (!is_waiting || routing.lags(record.ticket())) {
+            summaries.iter().all(|summary| !summary.asynchronous && owner(summary).is_empty());
+        if is_in_call && (!is_waiting || state.lags(ticket)) {
             return Err(contended());
         }
-        for (position, open) in routing.open.iter().enumerate().rev() {
-            let is_same =
-                |found: &&ConversationSummary| found.conversation_id == open.conversation_id;
-            let conversation = conversations.iter().find(is_same);
-            let needs_replacement = seems_answered(open, record.ticket(), record.exchange())
-                && conversation.is_some_and(|found| owner(found).is_empty());
-            if position > 0 || needs_replacement || routing.ends(open, record.ticket()) {
-                self.end_copied(record.ticket(), open).await?;
-            } else if let Some(conversation) = conversation {
-                self.route(&record, conversation).await?;
+
+        for (position, open) in state.conversations().iter().enumerate().rev() {
+            let summary =
+                summaries.iter().find(|summary| summary.conversation_id == open.conversation_id);
+            let is_extra = position > 0;
+            let needs_replacement = seems_answered(open, ticket, record.exchange())
+                && summary.is_some_and(|summary| owner(summary).is_empty());
+
+            if is_extra || needs_replacement || state.ends(open, ticket) {
+                self.end_copied(ticket, open).await?;
+            } else if let Some(summary) = summary {
+                self.route(&record, summary).await?;
             }
         }
         Ok(())
@@ -169,9 +227,11 @@ impl Service {
             open.conversation_id == conversation.conversation_id
                 && (conversation.unrouted || conversation.route_revision < open.revision)
         };
-        let Some(open) = record.routing().open.first().filter(is_behind) else {
+        let state = record.state();
+        let Some(open) = state.conversation().filter(is_behind) else {
             return Ok(());
         };
+
         let ticket = record.ticket();
         let agent = self.policy()?.agent_of(&ticket.assignee);
         let assignee =
@@ -185,6 +245,8 @@ impl Service {
             due_wall_ms: open.due_wall_ms,
             assignee: (!ticket.is_unassigned()).then_some(assignee),
         };
+
+        // The engine leaves a conversation unrouted if it does not know the queue.
         if self.context.api.call_as_system(&request).await?.unrouted {
             self.leave_deleted_queue(&ticket.ticket_id, &conversation.queue).await?;
             return Err(contended());
@@ -228,21 +290,24 @@ impl Service {
         self.context.api.call_as_system(&request).await.map(drop)
     }
 
-    /// Returns the conversation whose attributes and language a ticket's next one takes. It is
-    /// empty on a channel, where the engine adds the current attributes from the profile.
-    async fn inherited(&self, record: &TicketRecord) -> ConversationSummary {
-        let id = match record.routing().latest_conversation_id.as_str() {
-            // A ticket that was split off has only the conversation of its message.
-            "" => record.exchange().customer_conversation_id.as_str(),
-            latest => latest,
-        };
-        let channel = record.ticket().channel();
-        if id.is_empty() || matches!(channel, TicketChannel::Email | TicketChannel::Messenger) {
-            return ConversationSummary::default();
+    /// Returns the conversation whose attributes and language a ticket's next one takes.
+    async fn inherited(&self, record: &TicketRecord) -> Option<ConversationSummary> {
+        // On a channel, the engine adds the current attributes from the profile.
+        if matches!(record.ticket().channel(), TicketChannel::Email | TicketChannel::Messenger) {
+            return None;
         }
+
+        // A ticket that was split off has only the conversation of its message.
+        let state = record.state();
+        let of_message = record.exchange().customer_conversation_id.as_str();
+        let id = state.latest_conversation_id().unwrap_or(of_message);
+        if id.is_empty() {
+            return None;
+        }
+
         // A request without its attributes is better than a delayed one.
         let read = tokio::time::timeout(CELL_WAIT, self.context.api.conversation_as_system(id));
-        read.await.ok().and_then(Result::ok).unwrap_or_default()
+        read.await.ok()?.ok()
     }
 
     /// Opens an asynchronous conversation in a ticket's thread, or finds the open one, and returns
@@ -257,44 +322,32 @@ impl Service {
         let ticket = record.ticket();
         let has_queue = self.policy()?.queue(&ticket.queue).is_some();
         let earlier = Box::pin(self.inherited(record)).await;
-        let (line, verified) = match message {
-            Some((line, is_verified)) => (Some(line), is_verified),
-            None => {
-                let adapter = self.context.links.channels.get()?.info(&ticket.account);
-                let is_messenger = adapter.is_some_and(|adapter| adapter.authenticates_senders);
-                (None, earlier.verified || (is_messenger && !record.is_doubtful))
-            }
-        };
-        // Staff can give a ticket any language, which must not keep it from getting a conversation.
-        let language = [&earlier.language, &ticket.language]
-            .into_iter()
-            .find(|language| validate::name("language", language).is_ok());
-        let random_id = || {
+        let mut opening =
+            Opening { thread: record.thread_key(), skips_bot: true, earlier, ..Opening::default() };
+
+        if let Some((line, is_verified)) = message {
+            opening.request_id.clone_from(&line.message_id);
+            opening.text.clone_from(&line.text);
+            opening.files.clone_from(&line.files);
+            opening.is_verified = is_verified;
+        } else {
             let id = self.context.env.random.uuid();
-            if record.is_only_claimed() { crate::mail::unproven_id(&id) } else { id }
-        };
-        let request = OpenRequest {
-            request_id: line.map_or_else(random_id, |line| line.message_id.clone()),
-            account: ticket.account.clone(),
-            customer: ticket.customer.clone(),
-            display_name: ticket.customer_name.clone(),
-            language: language.cloned().unwrap_or_default(),
-            attributes: earlier.attributes.clone(),
-            thread: record.thread_key(),
-            // A callback does not wait for its route. Intake rules would give an empty conversation
-            // another queue and priority at its first message.
-            queue: if has_queue && (ticket.is_phone() || line.is_none()) {
-                ticket.queue.clone()
-            } else {
-                String::new()
-            },
-            text: line.map(|line| line.text.clone()).unwrap_or_default(),
-            attachments: line.map(|line| line.files.clone()).unwrap_or_default(),
-            asynchronous: true,
-            skip_bot: true,
-            verified,
-            ..OpenRequest::default()
-        };
+            opening.request_id =
+                if record.is_only_claimed() { crate::mail::unproven_id(&id) } else { id };
+
+            let adapter = self.context.links.channels.get()?.info(&ticket.account);
+            let is_messenger = adapter.is_some_and(|adapter| adapter.authenticates_senders);
+            let was_verified = opening.earlier.as_ref().is_some_and(|earlier| earlier.verified);
+            opening.is_verified = was_verified || (is_messenger && !record.is_doubtful);
+        }
+
+        // A callback does not wait for its route. Intake rules would give an empty conversation
+        // another queue and priority at its first message.
+        if has_queue && (ticket.is_phone() || message.is_none()) {
+            opening.queue = Some(ticket.queue.clone());
+        }
+
+        let request = open_request(ticket, opening);
         Ok(self.context.api.call_as_system(&request).await?.conversation_id)
     }
 
@@ -302,14 +355,16 @@ impl Service {
     async fn end_copied(&self, ticket: &Ticket, open: &OpenConversation) -> Result<(), Refusal> {
         // A sender of spam could otherwise keep it open by writing.
         let unless_unread_after = (!ticket.spam).then_some(open.sequence);
-        if open.replier.is_empty() {
+        let Some(replier) = open.answered_by() else {
             return self.end_unless_unread(&open.conversation_id, unless_unread_after).await;
-        }
+        };
+
+        // The engine counts the conversation as handled by the author of the mail.
         let request = AnswerConversationRequest {
             conversation_id: open.conversation_id.clone(),
             request_id: self.context.env.random.uuid(),
-            agent: self.policy()?.agent_of(&open.replier),
-            author: open.replier.clone(),
+            agent: self.policy()?.agent_of(replier),
+            author: replier.to_owned(),
             unless_unread_after,
             ..AnswerConversationRequest::default()
         };
@@ -349,68 +404,6 @@ impl Service {
         self.context.api.call_as_system(&request).await.map(drop)
     }
 
-    /// Gives a waiting conversation to the author of a reply if `picks` is set and they can take it.
-    ///
-    /// # Errors
-    /// An agent who cannot take a live chat gets `NOT_OWNER`, or the refusal of `PickConversation`.
-    async fn pick_for_reply(
-        &self,
-        conversation: &ConversationSummary,
-        picks: bool,
-        caller: &Principal,
-    ) -> Result<(), Refusal> {
-        let must_own = !conversation.asynchronous && caller.role() == Role::Agent;
-        let holder = owner(conversation);
-        if must_own && !holder.is_empty() && holder != caller.agent {
-            return Err(taken());
-        }
-        if !holder.is_empty() || caller.agent.is_empty() || !(picks || must_own) {
-            return Ok(());
-        }
-        let Err(refused) = self.pick(&caller.agent, &conversation.conversation_id).await else {
-            return Ok(());
-        };
-        match refused.reason() {
-            ErrorReason::AgentNotLoggedIn | ErrorReason::AgentUnreachable if must_own => {
-                let message = "open the inbox in the console to answer a live chat".to_owned();
-                Err(Refusal { message, ..refused })
-            }
-            ErrorReason::ConversationClosed
-            | ErrorReason::ConversationFull
-            | ErrorReason::WrongState => Ok(()),
-            _ if must_own || !is_declined(&refused) => Err(refused),
-            _ => Ok(()),
-        }
-    }
-
-    /// Writes the caller's reply into an open conversation, where it answers the items up to
-    /// `seen_item`. Nothing is written if the conversation takes no more.
-    pub(crate) async fn write_into(
-        &self,
-        conversation: &ConversationSummary,
-        comment: &Comment,
-        seen_item: u64,
-        picks: bool,
-        caller: &Principal,
-    ) -> Result<(), Refusal> {
-        let line = Line::of(comment)?;
-        self.pick_for_reply(conversation, picks, caller).await?;
-        let request = AnswerConversationRequest {
-            conversation_id: conversation.conversation_id.clone(),
-            request_id: line.message_id,
-            agent: caller.agent.clone(),
-            author: user_of(caller),
-            text: line.text,
-            attachments: line.files,
-            unless_unread_after: Some(seen_item),
-        };
-        match self.context.api.call_as_system(&request).await {
-            Err(refused) if is_conversation_over(&refused) => Ok(()),
-            Err(refused) if refused.reason() == ErrorReason::ConversationFull => Ok(()),
-            written => written.map(drop),
-        }
-    }
-
     /// Sends a customer's message through the conversation of their ticket, or of the one that it
     /// redirects to. This is idempotent by the message's ID.
     ///
@@ -424,30 +417,36 @@ impl Service {
     ) -> Result<(), Refusal> {
         validate::request_id(&message.message_id)?;
         let line = Line::of(message)?;
-        let (cell, found) = self.destination(self.read(ticket_id).await?).await?;
-        let record = found.value;
+        let (cell, stored) = self.destination(self.read(ticket_id).await?).await?;
+        let open = self.up_to_date(&stored, CatchUp::Always).await?.conversation;
+        let record = stored.value;
         let id = record.id();
-        let mut open = None;
-        if !record.ticket().conversation_id.is_empty() {
-            open = self.sync_open(&id, &record.ticket().conversation_id).await?;
+
+        let is_retry =
+            self.message(cell, &id, ActorKind::Customer, &line.message_id).await?.is_some();
+        if is_retry {
+            return Ok(());
         }
-        if self.message(cell, &id, ActorKind::Customer, &line.message_id).await?.is_none() {
-            if record.customer_streak >= CUSTOMER_STREAK_MAX {
-                return Err(not_allowed("the ticket has too many replies; wait for an answer"));
-            }
-            if let Some(open) = open.as_ref().filter(|open| open.verified && !is_verified) {
-                let (cell, id) = locate_conversation(&open.conversation_id)?;
-                let mut writes = Transaction::default();
-                writes.put(&UnverifiedAccess::of_conversation(&self.context, &id));
-                self.context.store.commit(cell, writes).await?;
-            }
-            let conversation_id = match open {
-                Some(open) if self.send_into(&open, &line).await? => open.conversation_id,
-                _ => self.open_conversation(&record, Some((&line, is_verified))).await?,
-            };
-            self.sync(&conversation_id).await?;
+        if record.customer_streak >= CUSTOMER_STREAK_MAX {
+            return Err(not_allowed("the ticket has too many replies; wait for an answer"));
         }
-        Ok(())
+
+        // Staff must learn that a verified conversation has a message without proof.
+        if let Some(open) = &open
+            && open.verified
+            && !is_verified
+        {
+            let (cell, id) = locate_conversation(&open.conversation_id)?;
+            let mut writes = Transaction::default();
+            writes.put(&UnverifiedAccess::of_conversation(&self.context, &id));
+            self.context.store.commit(cell, writes).await?;
+        }
+
+        let conversation_id = match open {
+            Some(open) if self.send_into(&open, &line).await? => open.conversation_id,
+            _ => self.open_conversation(&record, Some((&line, is_verified))).await?,
+        };
+        self.sync(&conversation_id).await.map(drop)
     }
 
     /// Sends a customer's message, and returns false if the conversation has ended.

@@ -80,7 +80,7 @@ impl Edit<'_> {
     /// Returns this edit's most important news for followers, with its entry.
     fn news_for_followers(&self) -> Option<(NotificationKind, &TicketEntry)> {
         NotificationKind::FOR_FOLLOWERS.into_iter().find_map(|kind| {
-            let mut entries = self.entries.iter().map(EntryRecord::entry);
+            let mut entries = self.entries().iter().map(EntryRecord::entry);
             let customer_sequence = self.exchange.customer_sequence;
             let found = entries.rfind(|it| it.news_for_followers(customer_sequence) == Some(kind));
             Some((kind, found?))
@@ -108,9 +108,7 @@ impl Edit<'_> {
             return;
         }
         let is_chat_line = entry.live && entry.public;
-        let editor = std::mem::replace(&mut self.actor, actor);
-        self.add_notification(kind, users);
-        self.actor = editor;
+        self.acting_as(actor, |edit| edit.add_notification(kind, users));
         // The lines of a live chat renew one notification, so that they do not crowd out the others.
         if is_chat_line && let Some(added) = self.notifications.last_mut() {
             let id = format!("{}chat", parts_prefix(&self.ticket.ticket_id));

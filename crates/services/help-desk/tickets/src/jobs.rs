@@ -11,6 +11,7 @@ use service_kit::{
 };
 use ticket_records::entities::Dimension;
 use ticket_records::model::ACTIVE;
+use ticket_records::state::Callback;
 
 use crate::complaints::move_follow_up;
 use crate::edit::{Actor, Edit};
@@ -157,8 +158,9 @@ impl Jobs {
             return Ok(());
         };
         let keep = |edit: &mut Edit| {
-            let is_change = !edit.routing.awaits_call && edit.require_editable().is_ok();
-            edit.routing.awaits_call = true;
+            let is_change =
+                edit.state.callback() == Callback::None && edit.require_editable().is_ok();
+            edit.state.owe_call();
             edit.record.mark_requested();
             if !edit.ticket.is_active() {
                 edit.reopen();

@@ -6,6 +6,7 @@
 //! one transaction with the ticket, its history, its events, its notifications and its messages for
 //! the outbox. The records themselves, and the queries over them, are in [`ticket_records`].
 //!
+//! - States: [`ticket_records::state`] has them, and `close` what a conversation's end does.
 //! - Pure rules: `edit`, `messages`, `mail`, `copy` and `search_index`.
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
 //!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
@@ -52,6 +53,7 @@ mod change_customer;
 mod change_customer_test;
 #[cfg(test)]
 mod changes_test;
+mod close;
 #[cfg(test)]
 mod close_test;
 mod complaints;
@@ -60,6 +62,7 @@ mod copy;
 #[cfg(test)]
 mod copy_test;
 mod create;
+mod current;
 mod customer;
 mod customer_message;
 #[cfg(test)]
@@ -74,6 +77,7 @@ mod edit;
 #[cfg(test)]
 mod engine_test;
 mod event_facts;
+mod events;
 mod excerpts;
 mod export;
 mod external_id;
@@ -118,6 +122,7 @@ mod node_test;
 mod notifications;
 #[cfg(test)]
 mod notifications_test;
+mod open_request;
 #[cfg(test)]
 mod own_acts_test;
 mod owner;
@@ -137,6 +142,7 @@ mod removed_queue;
 mod removed_queue_test;
 mod replan;
 mod replica;
+mod reply;
 mod reply_address;
 mod rescan;
 #[cfg(test)]

@@ -18,7 +18,9 @@ use ticket_records::entities::{
     sender_key,
 };
 
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit};
+use crate::events::TicketEvent;
 use crate::personal_export::{INTERNAL_ENTRY, INTERNAL_TICKET};
 use crate::single_requests::stand_in_for;
 use crate::sla::plan_import;
@@ -56,10 +58,9 @@ impl service_kit::Job for Lifecycle {
             tracing::info!(ticket, "retention deleted a ticket");
             return Ok(Next::Written);
         }
-        if ticket.live {
-            // The agent may have answered in time. After a copy, this job's commit conflicts.
-            self.0.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
-        }
+
+        // The agent may have answered in time. After a copy, this job's commit conflicts.
+        self.0.up_to_date(due, CatchUp::IfLive).await?;
 
         let policy = self.0.policy()?;
         let is_over = (1..=policy.now_ms).contains(&ticket.snoozed_until_wall_ms);
@@ -157,12 +158,7 @@ impl Service {
         }
         // Reports would keep it in the backlog.
         if found.value.ticket().is_active() {
-            writes.event(service_kit::Event {
-                kind: "ticket.deleted".to_owned(),
-                subject: id.clone(),
-                principal: "system".to_owned(),
-                data: Vec::new(),
-            });
+            writes.event(TicketEvent::Deleted.to_event(&id, "system"));
         }
         writes.require_unchanged(found);
         ticket_integration::deletions::delete(&self.context, cell, &id, &mut writes).await?;

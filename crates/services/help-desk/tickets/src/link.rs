@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
-use requests::errors::quorum_lost;
+use requests::errors::{RefusalExt as _, refusal};
 use requests::limits;
 use service_kit::mail_fields::is_own;
 use service_kit::{
@@ -16,7 +16,9 @@ use ticket_records::entities::{customer_key, envelope_id, mail_key, message_key,
 use ticket_records::model::one_line;
 use ticket_records::start::{MAIL_ID_BYTES_MAX, mail_of};
 
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit};
+use crate::seen::is_kept_for_reading;
 use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, Notification, ReplyAddress, TicketRecord,
 };
@@ -73,6 +75,13 @@ fn entry_of(envelope: &Envelope, is_quiet: bool) -> EntryRecord {
         });
     }
     content
+}
+
+/// Returns the refusal for a mail that answers one whose ticket is not known yet.
+fn earlier_mail_pending() -> Refusal {
+    let message = "the mail refers to an earlier one that has not reached its ticket yet; retry \
+                   after a short delay";
+    refusal(ErrorReason::EarlierMailPending, message).retry(limits::RETRY_QUORUM_MS)
 }
 
 /// Returns true if a mail without proof went to `person` too. That makes them no participant, but
@@ -233,7 +242,8 @@ impl Service {
         let record = &found.value;
         let ticket = record.ticket();
         let is_open = !ticket.conversation_id.is_empty();
-        let latest = &record.routing().latest_conversation_id;
+        let state = record.state();
+        let latest = state.latest_conversation_id().unwrap_or_default();
         // The bot also gets the next question after one that it answered.
         let was_left_to_bot =
             !ticket.is_active() && record.exchange().last_author() == ActorKind::Bot;
@@ -243,7 +253,8 @@ impl Service {
             customer: ticket.identity(),
             language: ticket.language.clone(),
             key: record.thread_key(),
-            conversation_id: if is_open { &ticket.conversation_id } else { latest }.clone(),
+            conversation_id: if is_open { ticket.conversation_id.as_str() } else { latest }
+                .to_owned(),
             is_conversation_open: is_open,
             queue: ticket.queue.clone(),
             skips_bot: !was_left_to_bot || !ticket.assignee.is_empty(),
@@ -291,8 +302,8 @@ impl Service {
         let (cell, found) = self.read(id).await?;
         let ticket = found.value.ticket();
         // The message that it refers to may not be copied yet.
-        if content.entry().relation.is_some() && !ticket.conversation_id.is_empty() {
-            self.sync_open(id, &ticket.conversation_id).await?;
+        if content.entry().relation.is_some() {
+            self.up_to_date(&found, CatchUp::Always).await?;
         }
         self.keep_existing(&ticket.identity(), &content, &ticket.ticket_id).await?;
         self.resolve_relation(cell, ticket, &mut content).await?;
@@ -380,10 +391,7 @@ impl Tickets for Service {
             customer_access: found.value.customer_access(),
             customer: ticket.identity(),
             is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
-            is_kept_for_reading: found.value.routing().is_dormant
-                && exchange.unseen_wall_ms != 0
-                && ticket.is_workable()
-                && !ticket.is_phone(),
+            is_kept_for_reading: is_kept_for_reading(&ticket, &found.value.state(), exchange),
             has_staff_reply: exchange.reply_sequence != 0,
             refuses_automatic_mail: exchange.refuses_automatic_mail,
             created_wall_ms: ticket.created_wall_ms,
@@ -500,7 +508,7 @@ impl Tickets for Service {
             return self.to_thread(cell, found).map(Some);
         }
         answers.require_all()?;
-        if awaits_copy { Err(quorum_lost()) } else { Ok(None) }
+        if awaits_copy { Err(earlier_mail_pending()) } else { Ok(None) }
     }
 
     fn attach_envelope(&self, writes: &mut Transaction, customer: &Address, envelope: &Envelope) {

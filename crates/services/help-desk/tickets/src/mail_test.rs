@@ -103,7 +103,7 @@ async fn answer_waits_for_the_copy_of_its_mail_and_blames_no_quorum() {
 
     let refused = fixture.service.thread_of_mail(&sender, &list(&["one"])).await.unwrap_err();
     assert!(requests::errors::is_transient(&refused));
-    assert_ne!(refused.reason(), ErrorReason::QuorumLost);
+    assert_eq!(refused.reason(), ErrorReason::EarlierMailPending);
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +119,7 @@ async fn reply_quotes_the_mail_counts_in_the_conversation_and_can_be_undone() {
     assert_eq!(sent.not_before_ms, fixture.service.context.now_ms() + 10_000);
     assert_eq!(
         fixture.engine.get(&conversation).summary.close_reason,
-        crate::copy::ANSWERED_REASON
+        crate::close::ANSWERED_REASON
     );
     assert_eq!(fixture.texts(&id).await, ["one", "Tonight"]);
     let undo = CancelReplyRequest { ticket_id: id, sequence: entry.sequence, ..Default::default() };

@@ -17,6 +17,7 @@ use ticket_records::entities::{entries_from, parts_prefix};
 use ticket_records::mail::prefixed;
 
 use crate::Service;
+use crate::current::CatchUp;
 use crate::customer::public_entries;
 use crate::edit::{Actor, Edit};
 use crate::list::ENTRIES_PER_PAGE;
@@ -62,7 +63,7 @@ fn transcript_part(comment: &CustomerComment, language: &str, zone: &TimeZone) -
 impl Edit<'_> {
     /// Notes this edit's answers, and starts the time after which they are mailed.
     pub(crate) fn plan_mail(&mut self) {
-        let last = self.entries.iter().map(EntryRecord::entry).rfind(|entry| entry.is_answer());
+        let last = self.entries().iter().map(EntryRecord::entry).rfind(|entry| entry.is_answer());
         let last = last.map(|entry| entry.sequence).filter(|_| self.ticket.is_in_widget());
         if let Some(sequence) = last {
             self.exchange.answer_sequence = sequence;
@@ -202,11 +203,10 @@ impl Service {
 
         let mut book = self.address_book(&identity).await?;
         let has_address = !book.email_for(Some(found.value.ticket()), &mailbox).address.is_empty();
-        if has_address && found.value.ticket().live {
+        if has_address {
             let answer_sequence = found.value.exchange().answer_sequence;
             // The visitor may have written since, and the messages of a live chat start no Sync.
-            self.sync_open(id, &found.value.ticket().conversation_id).await?;
-            found = self.read(id).await?.1;
+            found = self.up_to_date(&found, CatchUp::IfLive).await?.stored;
             // A newer answer has started the time again.
             if found.value.exchange().answer_sequence != answer_sequence {
                 return Ok(());
@@ -316,6 +316,7 @@ impl Service {
                 else {
                     continue;
                 };
+                self.up_to_date(&found, CatchUp::IfLive).await?;
                 let message = OutboxMessage {
                     // The outbox takes the ticket that an answer continues from this key.
                     thread: format!("transcript/{ticket_id}/{}", read.revision),
@@ -339,9 +340,6 @@ impl Service {
     /// Returns the content of the mail with a ticket's latest messages.
     async fn transcript(&self, cell: u32, ticket: &Ticket) -> Result<OutboxMessage, Refusal> {
         let id = &ticket.ticket_id;
-        if ticket.live {
-            self.sync_open(id, &ticket.conversation_id).await?;
-        }
         let language = &ticket.language;
         let zone = company_zone(self.context.cluster.routing_config().as_deref(), ticket);
         let now_ms = self.context.now_ms();

@@ -21,6 +21,7 @@ use ticket_records::start::{DEFAULT_SUBJECT, split_record, subject_of};
 
 use crate::access::require_may_choose_recipients;
 use crate::edit::{Actor, Edit};
+use crate::events::TicketEvent;
 use crate::link::REDIRECTS_MAX;
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
 use crate::v1::{
@@ -148,7 +149,7 @@ impl Edit<'_> {
             self.set(&TicketChanges { queue: Some(target.queue.clone()), ..Default::default() });
         }
         self.ticket.resolved_wall_ms = self.policy.now_ms;
-        self.emit("ticket.merged", &[("into", &target.ticket_id)]);
+        self.emit(TicketEvent::Merged { into_ticket_id: &target.ticket_id });
     }
 
     /// Takes over one entry of a ticket that was merged into this one.
@@ -260,16 +261,16 @@ impl Edit<'_> {
         // A status that staff chose before the merge must not bury the other ticket's question.
         let is_unseen = source.exchange().unseen_wall_ms != 0 && !source.ticket().spam;
         if source.ticket().awaits_reply || is_unseen {
-            self.exchange.customer_sequence = self.record.last_sequence;
-            // The question is in no transcript here, so no stream position may count as having seen
-            // it. The conversation is kept while its own customer waits, for the reports.
-            self.exchange.customer_item = u64::MAX;
+            self.exchange.note_merged_question(self.record.last_sequence);
+            // The conversation is kept while its own customer waits, for the reports.
             if !self.ticket.awaits_reply {
                 self.exchange.customer_conversation_id.clear();
             }
             self.ticket.revision = self.policy.era.next(self.ticket.revision);
         }
-        self.routing.is_dormant &= !source.ticket().awaits_reply || source.routing().is_dormant;
+        if source.ticket().awaits_reply && !source.state().is_dormant() {
+            self.state.wake();
+        }
         self.merge_wait(source);
         self.absorb_values(source);
         self.absorb_conversations(source.ticket());
@@ -282,7 +283,9 @@ impl Edit<'_> {
             {
                 self.record.mark_requested();
             }
-            self.routing.is_routed |= source.routing().is_routed;
+            if source.state().is_routed() {
+                self.state.route();
+            }
             self.mail.include(source.mail());
         } else if is_same_customer(source.ticket(), &self.ticket) {
             self.mail.set_apart(source.mail(), &self.ticket.customer);

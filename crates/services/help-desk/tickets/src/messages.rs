@@ -109,6 +109,8 @@ impl Edit<'_> {
         if self.ticket.is_phone() {
             return self.withhold(content);
         }
+
+        // A reply that goes through the outbox can fail or be canceled, so it keeps what it replaces.
         let clock = self.answer_wait(content.entry().wall_ms, content.entry().live);
         content.undo = self.is_external().then(|| Undo {
             clock: Some(clock),
@@ -118,8 +120,8 @@ impl Edit<'_> {
         self.ticket.preview = content.entry().excerpt();
         self.ticket.undelivered = false;
         let reply = self.write(content).entry().clone();
-        self.has_responded = true;
-        self.exchange.set_last_author(ActorKind::Staff);
+
+        self.note_response();
         self.exchange.reply_sequence = self.record.last_sequence;
         self.exchange.automatic_mails = 0;
         self.record_reply(&reply);
@@ -160,12 +162,15 @@ impl Edit<'_> {
 
     /// Adds an inbound message. Unless it is quiet, the ticket then needs attention.
     pub(crate) fn receive(&mut self, mut content: EntryRecord) {
+        // A quotation or a reaction can refer to a message in the same batch.
         let earlier_id = &content.earlier_message_id;
         let is_earlier = |other: &&EntryRecord| other.entry().message_id == *earlier_id;
-        let earlier = self.entries.iter().find(is_earlier).filter(|_| !earlier_id.is_empty());
-        if let Some(earlier) = earlier {
+        if !earlier_id.is_empty()
+            && let Some(earlier) = self.entries().iter().find(is_earlier)
+        {
             content.refer_to(earlier.entry());
         }
+
         self.note_alias(&content);
         let may_answer = if content.entry().mail.is_some() {
             self.mail.admit(&self.ticket.customer, &mut content)
@@ -173,6 +178,7 @@ impl Edit<'_> {
             // A mail that has lost its headers may be bulk mail.
             self.ticket.channel() != TicketChannel::Email
         };
+
         let is_quiet = content.is_quiet;
         let entry = self.write(content).entry().clone();
         if !is_quiet {
@@ -183,6 +189,7 @@ impl Edit<'_> {
 
     /// Makes the ticket wait for staff because of an inbound message.
     pub(crate) fn mark_awaiting_staff(&mut self, entry: &TicketEntry) {
+        // The rest of a conversation that was marked as spam stays spam.
         if let Some(mark) = &self.record.spam
             && !mark.conversation_id.is_empty()
             && mark.conversation_id == entry.conversation_id
@@ -190,35 +197,37 @@ impl Edit<'_> {
             return;
         }
         self.restore_from_spam();
+
         // An agent sees the further messages of a conversation in their inbox.
         let is_update = !self.ticket.is_workable()
             || entry.conversation_id != self.exchange.customer_conversation_id
             || self.policy.agent_of(&self.ticket.assignee).is_empty();
+
         if entry.public {
             self.ticket.preview = entry.excerpt();
         }
         if self.is_new() && self.exchange.customer_sequence == 0 {
             self.record.is_doubtful = entry.is_doubtful();
         }
+
+        // A chat can have its ticket before its first message, which the rules for new tickets need.
         let is_first = self.exchange.customer_sequence == 0 && self.exchange.reply_sequence == 0;
-        if is_first && self.routing.is_routed {
-            self.triggers.push(RuleTrigger::Created);
+        if is_first && self.state.is_routed() {
+            self.occasion.add(RuleTrigger::Created);
         }
-        self.triggers.push(RuleTrigger::CustomerWrote);
+        self.occasion.add(RuleTrigger::CustomerWrote);
+
         self.start_wait(entry.wall_ms);
         self.record.customer_streak += 1;
-        self.routing.is_routed = true;
-        self.routing.is_dormant = false;
-        self.exchange.set_last_author(ActorKind::Customer);
-        self.exchange.customer_sequence = entry.sequence;
-        self.exchange.customer_conversation_id.clone_from(&entry.conversation_id);
-        self.exchange.customer_item = entry.conversation_sequence;
+        self.state.receive_message();
+        self.exchange.note_customer_message(entry);
         self.mark_unseen(entry.wall_ms);
+
         // The message of a redirecting ticket is copied to the remaining one, and reopens that.
         if self.is_new() || self.record.redirects {
             return;
         }
-        self.triggers.push(RuleTrigger::CustomerReplied);
+        self.occasion.add(RuleTrigger::CustomerReplied);
         self.reopen();
         if is_update && !entry.live {
             let assignee = [self.ticket.assignee.clone()];
@@ -239,19 +248,22 @@ impl Edit<'_> {
 
     /// Enqueues the entry that was added last, if the customer is reached through the outbox.
     pub(crate) fn send_last(&mut self, purpose: Purpose, mail: Option<&ComposedMail>) {
-        let position = self.entries.len().saturating_sub(1);
+        let position = self.entries().len().saturating_sub(1);
         let Some(message) = self.send(position, purpose) else {
             return;
         };
         let Some(mail) = mail else {
             return;
         };
+
         message.text.push_str(&mail.signature);
         message.mail = mail.outbox.clone();
         message.files.extend(mail.quoted_images.iter().map(message_file));
         message.not_before_ms = mail.undo_until_ms;
-        let delivery = self.entries[position].entry_mut().delivery.get_or_insert_default();
-        delivery.undo_until_wall_ms = mail.undo_until_ms;
+
+        if let Some(entry) = self.entry_mut(position) {
+            entry.delivery.get_or_insert_default().undo_until_wall_ms = mail.undo_until_ms;
+        }
         self.mail.remember(&self.ticket.customer, mail);
     }
 
@@ -266,27 +278,36 @@ impl Edit<'_> {
         if !self.is_external() || self.ticket.is_phone() {
             return None;
         }
-        let ticket = &self.ticket;
-        let mut subject = self.mail.reply_subject(&ticket.subject);
-        if purpose != Purpose::Reply {
+
+        // An automatic message goes to the customer alone, and no person has checked its subject.
+        let mut subject = self.mail.reply_subject(&self.ticket.subject);
+        let mut cc = Vec::new();
+        if purpose == Purpose::Reply {
+            cc.clone_from(&self.mail.merged_senders);
+        } else {
             subject = self.automatic_subject(&subject);
         }
-        // An automatic message goes to the customer alone.
-        let cc =
-            if purpose == Purpose::Reply { self.mail.merged_senders.clone() } else { Vec::new() };
-        let to = Vec::from_iter((!cc.is_empty()).then(|| ticket.customer.clone()));
-        let entry = self.entries.get_mut(position)?.entry_mut();
+
+        // The entry shows where its message goes, unless a composed mail has said so.
+        let customer = vec![self.ticket.customer.clone()];
+        let is_email = self.ticket.channel() == TicketChannel::Email;
+        let entry = self.entry_mut(position)?;
         entry.delivery.get_or_insert_default().set_state(ReplyState::Queued);
-        if ticket.channel() == TicketChannel::Email && entry.kind() == EntryKind::Comment {
+        if is_email && entry.kind() == EntryKind::Comment {
             entry.mail.get_or_insert_with(|| MailHeaders {
-                to: mailboxes(std::slice::from_ref(&ticket.customer)),
+                to: mailboxes(&customer),
                 cc: mailboxes(&cc),
                 subject: subject.clone(),
                 ..MailHeaders::default()
             });
         }
+
+        // Only a message without named recipients can fail over to another channel.
+        let to = if cc.is_empty() { Vec::new() } else { customer };
         let references = self.mail.references.clone();
-        self.outgoing.push(OutboxMessage {
+        let ticket = &self.ticket;
+        let entry = self.entries().get(position)?.entry();
+        let message = OutboxMessage {
             thread: ticket.ticket_id.clone(),
             sequence: entry.sequence,
             is_ticket: true,
@@ -298,7 +319,8 @@ impl Edit<'_> {
             files: entry.attachments.iter().map(message_file).collect(),
             mail: OutboxMail { subject, to, cc, references, ..OutboxMail::default() },
             ..OutboxMessage::default()
-        });
+        };
+        self.outgoing.push(message);
         self.outgoing.last_mut()
     }
 }

@@ -45,13 +45,12 @@ impl Edit<'_> {
         if assignee.is_empty() || before.is_none_or(|before| before.assignee != assignee) {
             return;
         }
-        let news = (self.entries.iter().map(EntryRecord::entry))
+        let news = (self.entries().iter().map(EntryRecord::entry))
             .filter(|entry| entry.actor_kind() == v1::ActorKind::Staff && entry.actor != assignee)
             .find_map(|entry| Some((entry.news_for_assignee()?, entry.actor.clone())));
         if let Some((kind, colleague)) = news {
-            let actor = std::mem::replace(&mut self.actor, Actor::staff(&colleague, self.policy));
-            self.notify(kind, &[assignee]);
-            self.actor = actor;
+            let colleague = Actor::staff(&colleague, self.policy);
+            self.acting_as(colleague, |edit| edit.notify(kind, &[assignee]));
         }
     }
 }

@@ -9,11 +9,14 @@
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
-use service_kit::{not_allowed, principal};
+use service_kit::{Stored, not_allowed, principal};
 use ticket_records::model::{push_recent, user_of};
+use ticket_records::state::{Assignment, Claim};
 
+use crate::current::{CatchUp, Current};
 use crate::edit::{Actor, Edit, INVOLVED_MAX, require_editable};
 use crate::follow::{is_declined, taken};
+use crate::stored::TicketRecord;
 use crate::v1::{self, ActorKind, NotificationKind, Ticket, TicketChanges};
 use crate::{Service, Shared};
 
@@ -33,38 +36,53 @@ impl Edit<'_> {
         let is_by_staff = self.actor.kind == ActorKind::Staff;
         // A rule that repeats the assignment for every message must not put off the release.
         if is_by_staff || name != self.ticket.assignee {
-            self.reassigns |= self.ticket.released;
-            self.routing.is_left_open |= is_by_staff && self.ticket.with_bot;
+            if self.ticket.released {
+                self.route.reassign();
+            }
+            // The bot must not resolve a ticket that a person has taken over.
+            if is_by_staff && self.ticket.with_bot {
+                self.state.leave_open();
+            }
             self.set_assignee(name.to_owned(), display_name);
         }
     }
 
     fn set_assignee(&mut self, name: String, display_name: String) {
-        let now_ms = self.policy.now_ms;
-        self.routing.assigned_wall_ms = now_ms;
-        self.routing.assigned_control_revision = self.policy.control.0.revision();
-        self.routing.claimed_wall_ms = if name == self.actor.user { now_ms } else { 0 };
-        if self.actor.kind == ActorKind::Staff && name != self.actor.user {
+        let is_own_act = name == self.actor.user;
+        if self.actor.kind == ActorKind::Staff && !is_own_act {
             self.record.taken_by.retain(|user| *user != name);
         }
-        self.routing.is_dormant &= !name.is_empty() || self.ticket.assignee.is_empty();
+        if name.is_empty() && !self.ticket.assignee.is_empty() {
+            self.state.wake();
+        }
+
         self.ticket.released = false;
         self.ticket.assignee = name;
         self.ticket.assignee_name = display_name;
-        self.routing.is_taken_from_outside = self.routing.claimed_wall_ms != 0
-            && self.policy.is_assigned_outside_queue(&self.ticket);
+
+        let wall_ms = self.policy.now_ms;
+        let claim = if !is_own_act {
+            Claim::None
+        } else if self.policy.is_assigned_outside_queue(&self.ticket) {
+            Claim::TakenFromOutside { wall_ms }
+        } else {
+            Claim::Taken { wall_ms }
+        };
+        let control_revision = self.policy.control.0.revision();
+        self.state.assign(Assignment { since_wall_ms: wall_ms, control_revision, claim });
     }
 
     /// Records that a person has given the conversation to an agent, or to no one.
-    pub(crate) fn follow_agent(&mut self, agent: &str) {
-        let (name, display_name) = self.policy.names_of_agent(agent);
+    pub(crate) fn follow_agent(&mut self, agent: Option<&str>) {
+        let (name, display_name) = self.policy.names_of_agent(agent.unwrap_or_default());
         // The engine did not know the ticket's queue yet, so it has not checked the agent.
-        if self.reassigns && !self.policy.may_own(&name, &self.ticket) {
+        if self.route.must_reassign() && !self.policy.may_own(&name, &self.ticket) {
             return;
         }
+
         let before = self.ticket.clone();
         self.involve(&name);
-        self.followed_assignee.clone_from(&name);
+        self.route.follow_assignee(&name);
         self.set_assignee(name, display_name);
         self.log_changes(&before);
     }
@@ -104,15 +122,15 @@ impl Service {
     /// now follows the ticket later.
     async fn pick_conversation(
         &self,
-        id: &str,
-        conversation_id: &str,
+        stored: &Stored<TicketRecord>,
         caller: &Principal,
     ) -> Result<(), Refusal> {
-        let Some(open) = self.sync_open(id, conversation_id).await? else {
+        let Current { stored, conversation } = self.up_to_date(stored, CatchUp::Always).await?;
+        let Some(open) = conversation else {
             return Ok(());
         };
-        let record = self.read(id).await?.1.value;
-        let ticket = record.ticket();
+
+        let ticket = stored.value.ticket();
         if open.asynchronous && ticket.is_held_by_other(&caller.name) {
             return Err(taken());
         }
@@ -120,10 +138,11 @@ impl Service {
             let refused = not_allowed("only a user who works as an agent can take a live chat");
             return if open.asynchronous { Ok(()) } else { Err(refused) };
         }
+
         // A route that arrived after the pick would overrule it.
-        self.route(&record, &open).await?;
-        match self.pick(&caller.agent, conversation_id).await {
-            Ok(()) => self.sync_open(id, conversation_id).await.map(drop),
+        self.route(&stored.value, &open).await?;
+        match self.pick(&caller.agent, &open.conversation_id).await {
+            Ok(()) => self.sync_open(&ticket.ticket_id, &open.conversation_id).await.map(drop),
             Err(refused) if refused.reason() == ErrorReason::NotOwner => Err(taken()),
             Err(refused) if open.asynchronous && is_declined(&refused) => Ok(()),
             Err(refused) => Err(refused),
@@ -147,7 +166,7 @@ async fn pick(
             return Err(permission_denied("only a staff user can take a ticket"));
         }
         if !ticket.conversation_id.is_empty() {
-            Box::pin(service.pick_conversation(&id, &ticket.conversation_id, caller)).await?;
+            Box::pin(service.pick_conversation(&found, caller)).await?;
             found = service.read(&id).await?.1;
         }
         let policy = service.policy()?;

@@ -9,7 +9,7 @@ use service_kit::DAY_MS;
 use types::ids::AgentId;
 use types::routing_config::QueueStaff;
 
-use crate::copy::ANSWERED_REASON;
+use crate::close::ANSWERED_REASON;
 use crate::engine_test::{BUSY_AGENT, QUEUE, author};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, staff};
 use crate::mail_test::{ANN, deliver, mail};

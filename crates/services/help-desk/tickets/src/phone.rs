@@ -3,7 +3,7 @@
 //! Invariants: no change of a ticket ends a call. The end of a conversation resolves a request only
 //! if its latest call was answered. Nothing that is written counts as sent to a caller.
 
-use proto_api::v1::{ConversationSummary, Refusal};
+use proto_api::v1::Refusal;
 use service_kit::{Address, CELL_WAIT, CallFacts, caller_label};
 use tokio::time::timeout;
 
@@ -11,34 +11,15 @@ use crate::Service;
 use crate::copy::Batch;
 use crate::edit::{Actor, Edit};
 use crate::stored::TicketRecord;
-use crate::v1::{ActorKind, Ticket, TicketChannel, TicketStatus};
+use crate::v1::{Ticket, TicketChannel};
 
 impl Edit<'_> {
     /// Counts an answered call as a response by the assignee.
     pub(crate) fn answer_call(&mut self, wall_ms: u64) {
         let assignee = Actor::staff(&self.ticket.assignee, self.policy);
-        let actor = std::mem::replace(&mut self.actor, assignee);
-        self.answer_wait(wall_ms, true);
-        self.actor = actor;
-        self.has_responded = true;
+        self.acting_as(assignee, |edit| edit.answer_wait(wall_ms, true));
+        self.note_response();
         self.mark_seen_until(wall_ms);
-        self.exchange.set_last_author(ActorKind::Staff);
-    }
-
-    /// Returns the status after the end of a conversation on a phone line, or `None` to keep it.
-    pub(crate) fn status_after_call(
-        &self,
-        conversation: &ConversationSummary,
-        call: CallFacts,
-    ) -> Option<TicketStatus> {
-        let is_served = call.answered_wall_ms != 0;
-        // The caller has hung up while waiting, and has asked for nothing.
-        let is_abandoned = !conversation.asynchronous;
-        let is_open = call.is_unfinished
-            || self.routing.is_kept
-            || self.routing.is_left_open
-            || self.ticket.awaits_reply;
-        (!is_open && (is_served || is_abandoned)).then_some(TicketStatus::Resolved)
     }
 }
 
@@ -61,7 +42,8 @@ impl Service {
     /// Returns true if one of a ticket's open conversations has a call in progress.
     pub(crate) async fn is_in_call(&self, record: &TicketRecord) -> Result<bool, Refusal> {
         let customer = record.ticket().identity();
-        for open in &record.routing().open {
+        let state = record.state();
+        for open in state.conversations() {
             let call = self.call_in(&customer, &open.conversation_id).await?;
             if call.is_some_and(|call| call.is_in_progress) {
                 return Ok(true);

@@ -18,13 +18,12 @@ use crate::views::ask_backlog;
 impl Edit<'_> {
     /// Moves the ticket on if its queue was removed. A live chat first ends where it is.
     pub(crate) fn leave_removed_queue(&mut self) {
-        let is_live = self.routing.open.first().is_some_and(|open| open.is_live);
-        let Some(successor) = self.policy.successor_for(&self.ticket).filter(|_| !is_live) else {
-            return;
-        };
-        let cause = std::mem::replace(&mut self.actor, Actor::system());
-        self.apply(&TicketChanges { queue: Some(successor), ..TicketChanges::default() });
-        self.actor = cause;
+        if !self.state.is_live()
+            && let Some(successor) = self.policy.successor_for(&self.ticket)
+        {
+            let changes = TicketChanges { queue: Some(successor), ..TicketChanges::default() };
+            self.acting_as(Actor::system(), |edit| edit.apply(&changes));
+        }
     }
 }
 

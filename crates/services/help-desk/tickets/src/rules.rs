@@ -45,6 +45,49 @@ enum Reply {
     Forbidden,
 }
 
+/// What has happened in an edit, as far as the rules need to know.
+#[derive(Debug, Default)]
+pub(crate) struct Occasion {
+    triggers: Vec<RuleTrigger>,
+    /// The code of the disposition that has caused the edit.
+    disposition: Option<String>,
+    /// The values that the creator of a new ticket has chosen.
+    given: TicketChanges,
+    /// True if a person makes the edit with the customer's latest message before them.
+    is_informed: bool,
+    /// True if the message that the edit adds is not the only unseen one.
+    has_several_unseen: bool,
+}
+
+impl Occasion {
+    pub(crate) fn add(&mut self, trigger: RuleTrigger) {
+        self.triggers.push(trigger);
+    }
+
+    pub(crate) fn has(&self, trigger: RuleTrigger) -> bool {
+        self.triggers.contains(&trigger)
+    }
+
+    pub(crate) fn set_disposition(&mut self, code: &str) {
+        self.disposition = Some(code.to_owned());
+    }
+
+    /// Protects the values that a new ticket's creator has chosen from the rules for new tickets.
+    pub(crate) fn set_given(&mut self, given: &TicketChanges) {
+        self.given.clone_from(given);
+    }
+
+    /// Notes that a person makes the edit with the customer's latest message before them.
+    pub(crate) fn note_informed_person(&mut self) {
+        self.is_informed = true;
+    }
+
+    /// Notes a message that no one has seen, and whether an earlier one is still unseen too.
+    pub(crate) fn note_unseen(&mut self, has_earlier_unseen: bool) {
+        self.has_several_unseen = has_earlier_unseen;
+    }
+}
+
 impl Edit<'_> {
     /// Runs the rules that this edit triggers, and gives a new ticket to its queue's first tier.
     pub(crate) fn automate(&mut self, rules: &[Rule], before: Option<&Ticket>) {
@@ -55,9 +98,10 @@ impl Edit<'_> {
         let (first, others): (Vec<&Rule>, Vec<&Rule>) =
             triggered.partition(|rule| rule.trigger() == RuleTrigger::Created);
         self.run_matching(first, &rule_event);
-        let is_unassigned = self.ticket.assignee.is_empty() && self.given.assignee.is_none();
+        let is_unassigned =
+            self.ticket.assignee.is_empty() && self.occasion.given.assignee.is_none();
         // A queue chooses the agent of a ticket that has a conversation.
-        if self.is_new() && is_unassigned && !self.ticket.problem && !self.routing.is_routed {
+        if self.is_new() && is_unassigned && !self.ticket.problem && !self.state.is_routed() {
             self.assign_within_tier();
         }
         self.run_matching(others, &rule_event);
@@ -65,17 +109,17 @@ impl Edit<'_> {
 
     /// Restarts the periods and the limits that the work of staff ends.
     fn note_activity(&mut self, before: Option<&Ticket>) {
-        let is_by_user = self.entries.iter().map(EntryRecord::entry).any(|entry| {
+        let is_by_user = self.entries().iter().map(EntryRecord::entry).any(|entry| {
             entry.actor_kind() == ActorKind::Staff && self.policy.user(&entry.actor).is_some()
         });
         let is_pending = |ticket: &Ticket| ticket.status() == TicketStatus::Pending;
         let state = &mut self.rule_state;
-        if self.has_responded || (is_pending(&self.ticket) && !before.is_some_and(is_pending)) {
+        if self.has_responded() || (is_pending(&self.ticket) && !before.is_some_and(is_pending)) {
             state.customer_silent_wall_ms = 0;
             state.staff_silent_wall_ms = 0;
         }
         for runs in &mut state.runs {
-            runs.has_replied &= !is_by_user && !self.has_responded;
+            runs.has_replied &= !is_by_user && !self.has_responded();
             if is_by_user {
                 runs.streak = 0;
             }
@@ -107,16 +151,17 @@ impl Edit<'_> {
     }
 
     fn rule_event(&self, rules: &[Rule]) -> RuleEvent {
-        let mut rule_event = RuleEvent { texts: Vec::new(), disposition: self.disposition.clone() };
+        let disposition = self.occasion.disposition.clone().unwrap_or_default();
+        let mut rule_event = RuleEvent { texts: Vec::new(), disposition };
         if !rules.iter().any(|rule| rule.tests(ConditionField::Text)) {
             return rule_event;
         }
-        if self.is_new() || self.triggers.contains(&RuleTrigger::Created) {
+        if self.is_new() || self.occasion.has(RuleTrigger::Created) {
             rule_event.add_text(&self.ticket.subject);
         }
         // The description of a ticket that staff have logged stands for the customer's words.
-        let is_logged = self.is_new() && !self.routing.is_routed;
-        for content in self.entries.iter().filter(|content| !content.is_quiet) {
+        let is_logged = self.is_new() && !self.state.is_routed();
+        for content in self.entries().iter().filter(|content| !content.is_quiet) {
             let entry = content.entry();
             let is_request = is_logged || entry.actor_kind() == ActorKind::Customer;
             if is_request && entry.kind() == EntryKind::Comment {
@@ -134,12 +179,12 @@ impl Edit<'_> {
             RuleTrigger::Created if self.is_new() => true,
             // A chat can have its ticket before its first message.
             RuleTrigger::Created => {
-                self.triggers.contains(&RuleTrigger::Created)
+                self.occasion.has(RuleTrigger::Created)
                     && (rule.tests(ConditionField::Text) || rule.tests(ConditionField::Subject))
                     && self.rule_state.runs_of(rule).is_none()
             }
-            RuleTrigger::StaffReplied => self.has_responded,
-            trigger => trigger.is_timed() || self.triggers.contains(&trigger),
+            RuleTrigger::StaffReplied => self.has_responded(),
+            trigger => trigger.is_timed() || self.occasion.has(trigger),
         }
     }
 
@@ -157,9 +202,8 @@ impl Edit<'_> {
     fn run_matching(&mut self, mut waiting: Vec<&Rule>, rule_event: &RuleEvent) {
         while let Some(at) = waiting.iter().position(|rule| self.matches(rule, rule_event)) {
             let rule = waiting.remove(at);
-            let cause = std::mem::replace(&mut self.actor, Actor::rule(&rule.name));
-            self.run_within_limits(rule, &cause);
-            self.actor = cause;
+            let cause = self.actor.clone();
+            self.acting_as(Actor::rule(&rule.name), |edit| edit.run_within_limits(rule, &cause));
             self.note_periods();
         }
     }
@@ -197,7 +241,7 @@ impl Edit<'_> {
             outcomes.push(RuleOutcome::TargetMissing);
         }
         if rule.trigger() == RuleTrigger::Created {
-            changes.yield_to(&self.given);
+            changes.yield_to(&self.occasion.given);
         }
         let mut reply = self.reply_of(rule, runs);
         let is_withheld = self.would_hide_request(rule, &changes, cause, reply);
@@ -252,11 +296,11 @@ impl Edit<'_> {
         let is_matched = rule.trigger() == RuleTrigger::Matched;
         let is_for_message = rule.trigger().has_message() || (is_matched && self.is_new());
         // The ticket's subject says nothing about a later message.
-        let is_first = self.triggers.contains(&RuleTrigger::Created);
+        let is_first = self.occasion.has(RuleTrigger::Created);
         let mut fields = vec![ConditionField::Text, ConditionField::Sender];
         fields.extend(is_first.then_some(ConditionField::Subject));
-        (is_matched && self.is_informed)
-            || (is_for_message && !self.has_several_unseen && rule.selects_by(&fields))
+        (is_matched && self.occasion.is_informed)
+            || (is_for_message && !self.occasion.has_several_unseen && rule.selects_by(&fields))
     }
 
     fn is_unanswered(&self) -> bool {
@@ -289,7 +333,7 @@ impl Edit<'_> {
         if matches!(status, TicketStatus::Unspecified | TicketStatus::Open) {
             return false;
         }
-        if self.routing.open.first().is_some_and(|open| open.is_live) {
+        if self.state.is_live() {
             return true;
         }
         let is_decided = match rule.trigger() {
@@ -307,7 +351,7 @@ impl Edit<'_> {
 
     fn reply_automatically(&mut self, text: String) {
         let is_in_chat = !self.is_external() && self.ticket.is_workable();
-        let open = self.routing.open.first().filter(|_| is_in_chat);
+        let open = self.state.conversation().filter(|_| is_in_chat);
         let Some(open) = open.filter(|_| text.len() <= NOTICE_BYTES_MAX) else {
             self.answer_automatically(EntryRecord::comment(&text, true), Purpose::Announcement);
             return;

@@ -11,11 +11,12 @@
 use mutants::mutant;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal};
+use ticket_records::state::{Attendance, TicketState};
 
 use crate::Service;
 use crate::edit::{Actor, Edit};
-use crate::stored::{EntryRecord, Job, LatestReply, ReplyClaim, TicketRecord};
-use crate::v1::{ActorKind, TicketEntry, TicketStatus};
+use crate::stored::{EntryRecord, Exchange, Job, LatestReply, ReplyClaim, TicketRecord};
+use crate::v1::{ActorKind, Ticket, TicketEntry, TicketStatus};
 
 /// A message that arrives this shortly before an act without a read position counts as unseen.
 const REACTION_MS: u64 = 2_000;
@@ -38,15 +39,24 @@ impl ReadPosition {
         Self { sequence, conversation_id: String::new(), item }
     }
 
-    /// Returns true if the caller has seen a message, in the timeline or on the stream.
-    fn covers(&self, sequence: u32, conversation_id: &str, item: u64) -> bool {
-        let is_streamed = !conversation_id.is_empty() && conversation_id == self.conversation_id;
-        sequence <= self.sequence || (is_streamed && item <= self.item)
+    /// Returns true if the caller has seen an entry, in the timeline or as `item` of their stream.
+    fn covers(&self, sequence: u32, item: Option<u64>) -> bool {
+        sequence <= self.sequence || item.is_some_and(|item| item <= self.item)
     }
 }
 
+/// Returns true if the customer has ended their conversation with a message that is still unseen.
+pub(crate) fn is_kept_for_reading(
+    ticket: &Ticket,
+    state: &TicketState,
+    exchange: &Exchange,
+) -> bool {
+    let has_unseen = exchange.unseen_wall_ms != 0;
+    state.is_dormant() && has_unseen && ticket.is_workable() && !ticket.is_phone()
+}
+
 impl Service {
-    /// Resolves a ticket that was [kept for reading](Edit::keep_for_reading), because its agent has
+    /// Resolves a ticket that its customer has left with an unseen message, because its agent has
     /// finished the wrap-up with the chat before them. The job's text is the agent.
     pub(crate) async fn resolve_wrapped_up(&self, job: &Job) -> Result<(), Refusal> {
         let Some(id) = self.ticket_of(&job.subject).await? else {
@@ -55,16 +65,20 @@ impl Service {
         self.sync_open(&id, &job.subject).await?;
         let resolve = |edit: &mut Edit| {
             let (user, _) = edit.policy.names_of_agent(&job.text);
-            let is_kept = edit.routing.is_dormant && edit.has_unseen() && !edit.ticket.is_phone();
-            let is_in_chat = edit.has_latest_message_in(&job.subject);
-            if !(is_kept && is_in_chat && edit.ticket.is_workable() && edit.ticket.assignee == user)
-            {
+            if !is_kept_for_reading(&edit.ticket, &edit.state, &edit.exchange) {
                 return Ok(false);
             }
+
+            // The agent has read only their own chat, so any other message keeps the ticket open.
+            let is_in_chat = edit.exchange.customer_item_in(&job.subject).is_some();
+            if !is_in_chat || edit.ticket.assignee != user {
+                return Ok(false);
+            }
+
             edit.actor = Actor::staff(&user, edit.policy);
-            edit.routing.is_dormant = false;
+            edit.state.wake();
             // The chat's own survey has asked the customer already.
-            edit.routing.is_attended = true;
+            edit.state.observe(Attendance::Present);
             edit.mark_seen_before_close(job.created_wall_ms);
             edit.move_to(TicketStatus::Resolved);
             Ok(!edit.ticket.is_active())
@@ -105,7 +119,7 @@ impl Edit<'_> {
 
     /// Records that something has arrived that a person must see.
     pub(crate) fn mark_unseen(&mut self, wall_ms: u64) {
-        self.has_several_unseen = self.has_unseen();
+        self.occasion.note_unseen(self.has_unseen());
         self.exchange.unseen_wall_ms = self.exchange.unseen_wall_ms.max(wall_ms).max(1);
     }
 
@@ -123,31 +137,29 @@ impl Edit<'_> {
     /// Applies the read position of a close, which is `item` of that conversation. Returns false if
     /// it decides nothing, because the latest thing to see is not in that transcript.
     pub(crate) fn mark_read_until(&mut self, conversation_id: &str, item: u64) -> bool {
-        if !self.has_latest_message_in(conversation_id) {
+        let Some(customer_item) = self.exchange.customer_item_in(conversation_id) else {
             return false;
-        }
-        if item < self.exchange.customer_item {
+        };
+
+        if item < customer_item {
             if self.ticket.is_workable() {
                 self.keep_waiting();
             }
             return true;
         }
+
+        // A failed reply must be seen too, and no transcript shows the failure.
         if self.ticket.undelivered {
             return false;
         }
         self.mark_seen();
+
         // A quick reply has left the customer waiting, in case its author had missed the message.
         if self.exchange.reply_sequence > self.exchange.customer_sequence {
-            self.end_wait(self.now_ms, None);
+            self.end_wait(self.now_ms(), None);
             self.exchange.set_last_author(ActorKind::Staff);
         }
         true
-    }
-
-    /// Returns true if the customer's latest message is an item of this conversation.
-    fn has_latest_message_in(&self, conversation_id: &str) -> bool {
-        self.exchange.customer_conversation_id == conversation_id
-            && self.exchange.customer_item != u64::MAX
     }
 
     /// Marks what staff had the time to read before they closed a conversation at `wall_ms`, without
@@ -156,19 +168,6 @@ impl Edit<'_> {
         self.mark_seen_until(wall_ms.saturating_sub(REACTION_MS));
         if self.has_unseen() && self.ticket.is_workable() {
             self.keep_waiting();
-        }
-    }
-
-    /// Keeps an unseen message in the lists after its customer has ended the chat. No one is offered
-    /// it. A customer that no one has served withdraws their request, and is owed no reply.
-    pub(crate) fn keep_for_reading(&mut self, has_agent_present: bool) {
-        if !self.has_unseen() || self.routing.open.len() > 1 {
-            return;
-        }
-        self.routing.is_dormant = true;
-        self.routing.awaits_call = false;
-        if !has_agent_present && self.exchange.reply_sequence == 0 {
-            self.end_wait(self.now_ms, None);
         }
     }
 
@@ -186,8 +185,7 @@ impl Edit<'_> {
     /// Returns true if the customer's latest message is beyond what the caller has seen.
     pub(crate) fn has_message_after(&self, seen: &ReadPosition) -> bool {
         let exchange = &self.exchange;
-        let conversation_id = &exchange.customer_conversation_id;
-        !seen.covers(exchange.customer_sequence, conversation_id, exchange.customer_item)
+        !seen.covers(exchange.customer_sequence, exchange.customer_item_in(&seen.conversation_id))
     }
 
     /// Keeps the customer waiting, because their message has crossed a reply or a decision.
@@ -196,7 +194,7 @@ impl Edit<'_> {
             return;
         }
         if !self.has_unseen() {
-            self.mark_unseen(self.now_ms);
+            self.mark_unseen(self.now_ms());
         }
         self.start_wait(self.exchange.unseen_wall_ms);
         self.exchange.set_last_author(ActorKind::Customer);
@@ -211,6 +209,7 @@ impl Edit<'_> {
             conversation_id: reply.conversation_id.clone(),
             item: reply.conversation_sequence,
         });
+
         let claim = self.release_claim(&reply.message_id);
         let is_claimed = claim.is_some();
         let reaction_ms = if is_claimed { 0 } else { REACTION_MS };
@@ -230,11 +229,14 @@ impl Edit<'_> {
         let exchange = &self.exchange;
         let reply = exchange.latest_reply.as_ref().filter(|reply| {
             let is_standing = reply.sequence == exchange.reply_sequence;
-            is_standing && !seen.covers(reply.sequence, &reply.conversation_id, reply.item)
+            let is_streamed =
+                !reply.conversation_id.is_empty() && reply.conversation_id == seen.conversation_id;
+            is_standing && !seen.covers(reply.sequence, is_streamed.then_some(reply.item))
         });
         let now_ms = self.policy.now_ms;
         let claim =
             exchange.claim.as_ref().filter(|claim| claim.wall_ms.abs_diff(now_ms) < CLAIM_MS);
+
         let authors = [reply.map(|reply| &reply.user), claim.map(|claim| &claim.user)];
         let Some(user) = authors.into_iter().flatten().find(|user| **user != self.actor.user)
         else {

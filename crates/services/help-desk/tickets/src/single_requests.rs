@@ -10,6 +10,7 @@ use service_kit::{Address, Entity as _, Order, Scan, SingleRequest, contended};
 use ticket_records::entities::{Dimension, parts, parts_prefix};
 
 use crate::Service;
+use crate::current::CatchUp;
 use crate::stored::{EntryRecord, MergeCursor, TicketRecord};
 
 /// Returns the identity that stands for a ticket's request.
@@ -23,11 +24,9 @@ impl Service {
         let Some((_, found)) = self.find(id).await? else {
             return Ok(None);
         };
+        // The latest messages of a live chat, and their files, are not in its ticket yet.
+        self.up_to_date(&found, CatchUp::IfLive).await?;
         let ticket = found.value.ticket();
-        if ticket.live {
-            // The latest messages of a live chat, and their files, are not in its ticket yet.
-            self.sync_open(id, &ticket.conversation_id).await?;
-        }
 
         let customer = ticket.identity();
         let mut ticket_ids = vec![id.to_owned()];

@@ -11,6 +11,7 @@ use ticket_records::clock::{business_time, earliest};
 use ticket_records::model::{Policy, TIER_MAX};
 
 use crate::edit::{Actor, Edit};
+use crate::events::TicketEvent;
 use crate::stored::{Countdown, Progress, TicketRecord, Wait};
 use crate::v1::{EntryKind, NotificationKind, RuleTrigger, TicketSla, TicketStatus};
 
@@ -58,7 +59,7 @@ impl Edit<'_> {
     /// Takes the steps that are due. Every edit starts with this, so a reply just after a deadline is
     /// a breach even if the timer has not fired yet.
     pub(crate) fn advance_sla(&mut self) {
-        let now_ms = self.now_ms;
+        let now_ms = self.now_ms();
         if !self.ticket.is_active() || !(1..=now_ms).contains(&self.sla_due_ms()) {
             return;
         }
@@ -86,18 +87,18 @@ impl Edit<'_> {
     fn announce(&mut self, target: &str, step: Progress) {
         let (entry, notification, event) = match step {
             Progress::Breached => {
-                self.triggers.push(RuleTrigger::SlaBreached);
+                self.occasion.add(RuleTrigger::SlaBreached);
                 let entry = EntryKind::SlaBreached;
-                (entry, NotificationKind::SlaBreached, "ticket.sla_breached")
+                (entry, NotificationKind::SlaBreached, TicketEvent::SlaBreached { target })
             }
             _ => {
                 let entry = EntryKind::SlaWarning;
-                (entry, NotificationKind::SlaWarning, "ticket.sla_warning")
+                (entry, NotificationKind::SlaWarning, TicketEvent::SlaWarning { target })
             }
         };
         self.log(entry, target);
         self.notify_responsible(notification);
-        self.emit(event, &[("target", target)]);
+        self.emit(event);
     }
 
     fn running_countdowns(&self) -> impl Iterator<Item = &Countdown> {
@@ -114,8 +115,9 @@ impl Edit<'_> {
     /// Applies the ticket's targets, starts or stops its countdowns, and shows their deadlines.
     pub(crate) fn plan_sla(&mut self) {
         let targets = self.policy.targets(&self.ticket);
+        let now_ms = self.now_ms();
         let clock = &mut self.clock;
-        clock.planned_wall_ms = self.now_ms;
+        clock.planned_wall_ms = now_ms;
         let status = self.ticket.status();
         let reply_ms = if clock.responded { targets.next_reply_ms } else { targets.first_reply_ms };
         let wait = clock.wait.as_mut().filter(|wait| wait.is_open());
@@ -125,14 +127,14 @@ impl Edit<'_> {
         {
             let Some(countdown) = countdown else { continue };
             if self.ticket.is_active() {
-                countdown.run(self.policy, &targets, target_ms, self.now_ms);
+                countdown.run(self.policy, &targets, target_ms, now_ms);
             }
             // The countdowns of a merged ticket run on, because the remaining one takes them over.
             if matches!(status, TicketStatus::Pending | TicketStatus::Resolved) {
-                countdown.stop(self.policy, self.now_ms);
+                countdown.stop(self.policy, now_ms);
             }
         }
-        if self.routing.open.first().is_some_and(|open| open.is_live)
+        if self.state.is_live()
             && let Some(resolution) = &mut clock.resolution
         {
             resolution.clear_deadline();
@@ -144,7 +146,7 @@ impl Edit<'_> {
             self.clock.escalation_wall_ms = 0;
         } else if self.clock.escalation_wall_ms == 0 {
             let time = self.business_time();
-            self.clock.escalation_wall_ms = time.after(self.now_ms, targets.escalation_ms);
+            self.clock.escalation_wall_ms = time.after(now_ms, targets.escalation_ms);
         }
         self.show_sla(targets.policy);
     }

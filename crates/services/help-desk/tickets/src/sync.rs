@@ -1,8 +1,13 @@
 //! Sync: copies what conversations gain into their tickets. The rules are in [`crate::copy`].
 //!
-//! A [`SyncTask`] in the conversation's cell asks for a copy. The entries commit together with the
-//! conversation's [`CopyCursor`], which is in the ticket's cell. The two cells differ after a region
-//! has moved.
+//! 1. A conversation's event puts a [`SyncTask`] into its cell. A reader that cannot wait for the task
+//!    asks through [`crate::current`].
+//! 2. `position` finds the conversation's [`CopyCursor`], and reads the next batch of its transcript.
+//! 3. `copy_batch` finds the ticket: the cursor's, the one that the conversation joins, or a new one.
+//! 4. `commit_batch` replaces each mail's plain text with its envelope, and runs [`copy`].
+//! 5. The entries commit together with the cursor, in the ticket's cell. That differs from the
+//!    conversation's cell after a region has moved.
+//! 6. The edit adds a job by which [`crate::follow`] routes the conversation. Only then is it offered.
 //!
 //! Invariant: every item is copied exactly once, however often and wherever Sync runs. A message
 //! that is in two of a ticket's transcripts, or twice in one, becomes one entry.
@@ -10,18 +15,19 @@
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::{
-    ConversationSummary, ErrorReason, Principal, Refusal, SupervisorServiceGetTranscriptRequest,
+    ConversationSummary, ErrorReason, Refusal, SupervisorServiceGetTranscriptRequest,
 };
 use requests::customer_records::identity_id;
-use requests::errors::{is_conversation_gone, not_found};
+use requests::errors::is_conversation_gone;
 use service_kit::erasures::Tombstone;
 use service_kit::{
     Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Job, Next, Order, Scan,
-    Stored, Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
+    Stored, Transaction, event_fact, has_ended, locate_conversation, retry_on_conflict,
 };
 use ticket_records::entities::{cause_key, customer_key, envelope_id};
 use ticket_records::model::TICKET_THREAD;
 use ticket_records::start::DEFAULT_SUBJECT;
+use ticket_records::state::TicketState;
 
 use crate::bulk::CONCURRENT_UPDATES;
 use crate::copy::{Batch, Piece, copy, is_started_by_staff};
@@ -29,10 +35,8 @@ use crate::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
 use crate::jobs::RETRY;
 use crate::link::Located;
-use crate::stored::{
-    CopyCursor, EnvelopeRecord, LatestTicket, RoutingState, SyncTask, TicketRecord,
-};
-use crate::v1::{ActorKind, GetTicketRequest, Ticket, TicketChanges, TicketChannel, TicketSource};
+use crate::stored::{CopyCursor, EnvelopeRecord, LatestTicket, SyncTask, TicketRecord};
+use crate::v1::{ActorKind, Ticket, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
 
 /// The number of envelopes that one batch reads.
@@ -181,60 +185,8 @@ impl Service {
         Ok(cursor.map(|cursor| cursor.value.ticket_id))
     }
 
-    /// Returns the ID of the ticket of a request's conversation. The ticket is brought up to date,
-    /// unless the caller has the conversation's stream.
-    async fn requested_ticket(
-        &self,
-        request: &GetTicketRequest,
-    ) -> Result<Option<String>, Refusal> {
-        if request.has_stream
-            && let Some(id) = self.known_ticket_of(&request.conversation_id).await?
-        {
-            return Ok(Some(id));
-        }
-        Ok(self.sync(&request.conversation_id).await?.ticket_id)
-    }
-
-    /// Returns the ticket of a request's conversation and its cell, if the caller may see it.
-    pub(crate) async fn visible_by_conversation(
-        &self,
-        request: &GetTicketRequest,
-        caller: &Principal,
-    ) -> Result<Located, Refusal> {
-        require(request.ticket_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
-        let missing = || not_found(TicketRecord::KIND, &request.conversation_id);
-        let id = match self.requested_ticket(request).await {
-            Err(refused) if is_conversation_gone(&refused) => None,
-            found => found?,
-        };
-        match self.visible(&id.ok_or_else(missing)?, caller).await {
-            // The refusal must not reveal the ticket's ID.
-            Err(refused) if refused.reason() == ErrorReason::NotFound => Err(missing()),
-            found => found,
-        }
-    }
-
-    /// Returns a ticket and its cell if the caller may see it, with what its live chat has so far.
-    pub(crate) async fn visible_with_chat(
-        &self,
-        id: &str,
-        caller: &Principal,
-    ) -> Result<Located, Refusal> {
-        let (cell, found) = self.visible(id, caller).await?;
-        let ticket = found.value.ticket();
-        if !ticket.live {
-            return Ok((cell, found));
-        }
-        // The ticket stays readable while the chat's cell does not answer.
-        if let Ok(result) =
-            tokio::time::timeout(CELL_WAIT, self.sync(&ticket.conversation_id)).await
-        {
-            self.context.tolerate("sync a live chat", result);
-        }
-        self.visible(id, caller).await
-    }
-
-    /// Syncs a conversation that a ticket lists as open, and returns it if it still is.
+    /// Syncs a conversation that a ticket lists as open, and returns it if it still is. This is for
+    /// code that has just written into that conversation. Readers call [`Self::up_to_date`].
     pub(crate) async fn sync_open(
         &self,
         ticket_id: &str,
@@ -251,6 +203,7 @@ impl Service {
         }
     }
 
+    /// Copies batches until none is left.
     fn run_sync<'a>(
         &'a self,
         id: &'a str,
@@ -269,6 +222,8 @@ impl Service {
                         Step::Conflict => break,
                     }
                 }
+
+                // The conflict may mean that the task was renewed, and then it must run again.
                 options.sync_task = None;
             })
         })
@@ -280,16 +235,19 @@ impl Service {
         let (home, id) = locate_conversation(id)?;
         let cursor = store.get::<CopyCursor>(home, &id).await?;
         let batch = self.read_batch(&id, cursor.as_ref()).await?;
+
+        // The cursor is with the ticket, which may be in another of the customer's cells.
         if cursor.is_none() && !batch.conversation.synthetic {
             let mut cells = self.cells_of(&Address::of(&batch.conversation))?;
             cells.extend(self.named_ticket(&batch.conversation).map(|(cell, _)| cell));
             for cell in cells.into_iter().filter(|cell| *cell != home) {
-                if let Some(found) = store.get::<CopyCursor>(cell, &id).await? {
-                    let batch = self.read_batch(&id, Some(&found)).await?;
-                    return Ok(Position { home, cell, cursor: Some(found), batch });
+                if let Some(cursor) = store.get::<CopyCursor>(cell, &id).await? {
+                    let batch = self.read_batch(&id, Some(&cursor)).await?;
+                    return Ok(Position { home, cell, cursor: Some(cursor), batch });
                 }
             }
         }
+
         Ok(Position { home, cell: home, cursor, batch })
     }
 
@@ -306,6 +264,7 @@ impl Service {
             page_size: 0,
             ..Default::default()
         };
+
         let page = match api.call_as_system(&request).await {
             // A restore has taken the conversation further back than the ticket.
             Err(refused) if refused.reason() == ErrorReason::CursorOutOfRange => {
@@ -315,6 +274,7 @@ impl Service {
             }
             page => page?,
         };
+
         let mut batch = Batch::new(page);
         batch.call = self.call_in(&Address::of(&batch.conversation), id).await?;
         Ok(batch)
@@ -334,6 +294,8 @@ impl Service {
     ) -> Result<Option<Located>, Refusal> {
         let store = &self.context.store;
         let customer = Address::of(conversation);
+
+        // A messenger has no threads, so its message continues the customer's latest ticket.
         if conversation.thread.is_empty() {
             return if joins_latest(conversation, channel) {
                 self.latest_ticket(&customer, conversation.opened_wall_ms).await
@@ -341,6 +303,8 @@ impl Service {
                 Ok(None)
             };
         }
+
+        // A thread can name a ticket, but only one that its own customer may see.
         if let Some((cell, id)) = self.named_ticket(conversation)
             && let Some(found) = store.get::<TicketRecord>(cell, &id).await?
             && found.value.ticket().identity() == customer
@@ -348,6 +312,8 @@ impl Service {
         {
             return Ok(Some((cell, found)));
         }
+
+        // Any other thread, such as that of a mail, leads to the ticket that it has started.
         let key = cause_key(&customer, &thread_cause(conversation));
         let mut cells = self.cells_of(&customer)?;
         cells.insert(home);
@@ -378,6 +344,7 @@ impl Service {
                 self.context.tolerate("sync the previous conversation", result);
             }
         }
+
         let key = customer_key(&Address::of(conversation));
         let latest = self.context.store.get::<LatestTicket>(position.home, &key).await?;
         let mut guard = Transaction::default();
@@ -388,6 +355,7 @@ impl Service {
         Ok(guard)
     }
 
+    /// Finds a batch's ticket, and copies the batch unless there is nothing to do.
     async fn copy_batch(
         &self,
         mut position: Position,
@@ -396,6 +364,7 @@ impl Service {
         let conversation = &position.batch.conversation;
         let cursor = position.cursor.as_ref().map(|cursor| &cursor.value);
         let is_wanted = options.is_forced || position.batch.has_request();
+
         // In a ticket, it would go to the assignee instead of the agent who has started it.
         let awaits_agent = cursor.is_none() && !is_wanted && is_started_by_staff(conversation);
         if conversation.synthetic || awaits_agent {
@@ -404,33 +373,40 @@ impl Service {
         if let Some(cursor) = cursor.filter(|cursor| position.batch.is_known(cursor)) {
             return Ok(Step::unchanged(Some(cursor.ticket_id.clone())));
         }
+
         self.context.store.before_write().await;
         let channel = self.context.links.channels.get()?.info(&conversation.account);
+        // The guard is read first, so that it also covers a ticket that starts during the search.
         let mut guard = Transaction::default();
         if cursor.is_none() && joins_latest(conversation, channel.as_ref()) {
             guard = self.guard_latest(&position, options).await?;
         }
-        let found = match cursor {
-            Some(cursor) => self.context.store.get(position.cell, &cursor.ticket_id).await?,
-            None => {
-                let joined = self.joined_ticket(conversation, position.home, channel.as_ref());
-                let joined = joined.await?;
-                position.cell = joined.as_ref().map_or(position.home, |(cell, _)| *cell);
-                joined.map(|(_, found)| found)
-            }
-        };
-        let mut writes = if found.is_none() { guard } else { Transaction::default() };
-        if found.is_none() {
-            if let Some(read) = &position.cursor
+
+        let mut existing = None;
+        if let Some(cursor) = cursor {
+            existing =
+                self.context.store.get::<TicketRecord>(position.cell, &cursor.ticket_id).await?;
+        } else if let Some((cell, joined)) =
+            self.joined_ticket(conversation, position.home, channel.as_ref()).await?
+        {
+            position.cell = cell;
+            existing = Some(joined);
+        }
+
+        // A new ticket must not bring back one that was deleted, or a customer who was erased.
+        if existing.is_none() {
+            if let Some(cursor) = &position.cursor
                 && has_ended(conversation.state())
             {
-                return self.retire(position.cell, read, conversation).await;
+                return self.retire(position.cell, cursor, conversation).await;
             }
-            if !is_wanted || self.is_erased(position.cell, conversation, &mut writes).await? {
+            if !is_wanted || self.is_erased(position.cell, conversation, &mut guard).await? {
                 return Ok(Step::unchanged(None));
             }
         }
-        self.commit_batch(position, found, channel, writes, options).await
+
+        let writes = if existing.is_none() { guard } else { Transaction::default() };
+        self.commit_batch(position, existing, channel, writes, options).await
     }
 
     /// Lets the cursor of a deleted ticket expire with its conversation.
@@ -464,12 +440,12 @@ impl Service {
         writes.require_absent::<Tombstone>(&own_id);
 
         let id = identity_id(&conversation.account, &conversation.customer);
-        let Some(found) = self.context.store.get::<Tombstone>(cell, &id).await? else {
+        let Some(tombstone) = self.context.store.get::<Tombstone>(cell, &id).await? else {
             writes.require_absent::<Tombstone>(&id);
             return Ok(false);
         };
-        writes.require_unchanged(&found);
-        Ok(conversation.opened_wall_ms <= found.value.erased_wall_ms)
+        writes.require_unchanged(&tombstone);
+        Ok(conversation.opened_wall_ms <= tombstone.value.erased_wall_ms)
     }
 
     /// Replaces the customer's messages with their envelopes, and shortens the batch so that it fits
@@ -479,6 +455,7 @@ impl Service {
         let customer = Address::of(&batch.conversation);
         let mut positions = Vec::from_iter(0..batch.pieces.len());
         positions.retain(|position| batch.pieces[*position].is_from_customer());
+
         // One read shows that a chat has no envelopes.
         if positions.len() > 1 {
             let prefix = envelope_id(&customer, "");
@@ -491,6 +468,7 @@ impl Service {
             batch.truncate(*first_left_out);
             positions.truncate(ENVELOPES_MAX);
         }
+
         let mut ids = Vec::new();
         for position in &positions {
             ids.push(envelope_id(&customer, &batch.pieces[*position].content.entry().message_id));
@@ -499,14 +477,17 @@ impl Service {
         for id in &ids {
             reads.push(store.get::<EnvelopeRecord>(home, id));
         }
+
         let mut opened = Vec::new();
-        for (position, found) in positions.into_iter().zip(try_join_all(reads).await?) {
-            if let Some(Stored { value, .. }) = found {
+        for (position, envelope) in positions.into_iter().zip(try_join_all(reads).await?) {
+            if let Some(Stored { value, .. }) = envelope {
                 batch.pieces[position].content = value.content.unwrap_or_default();
                 batch.pieces[position].has_envelope = true;
                 opened.push((position, value.id));
             }
         }
+
+        // An envelope is larger than the text that it replaces.
         batch.fit();
         opened.retain(|(position, _)| *position < batch.pieces.len());
         Ok(opened.into_iter().map(|(_, id)| id).collect())
@@ -550,24 +531,28 @@ impl Service {
         ticket.priority = conversation.priority;
         ticket.created_wall_ms = position.batch.first_wall_ms();
         DEFAULT_SUBJECT.clone_into(&mut ticket.subject);
+
         ticket.connect(channel, TicketChannel::Chat);
         if position.batch.call.is_some() {
             Box::pin(self.describe_call(&mut ticket, &position.batch)).await;
         }
         self.look_up_reach(&mut ticket).await;
+
+        // A mail's conversation counts as outbound until its sender is proven. See `after_first_proof`.
         if !conversation.outbound || ticket.channel() != TicketChannel::Email {
             self.add_level_and_tags(&mut ticket, ProfileRead::LevelAndTags).await;
         }
         if ticket.channel() == TicketChannel::Chat && conversation.asynchronous {
             ticket.set_source(TicketSource::OfflineMessage);
         }
-        let thread = conversation.thread.clone();
+
+        let thread = &conversation.thread;
         let cause = cause_key(&ticket.identity(), &thread_cause(conversation));
         Ok(TicketRecord {
             ticket: Some(ticket),
             // Without a thread, the cursor keeps the ticket from being created twice.
             cause: if thread.is_empty() { String::new() } else { cause },
-            routing: Some(RoutingState { is_routed: true, thread, ..RoutingState::default() }),
+            routing: Some(TicketState::routed_in(thread).into()),
             ..TicketRecord::default()
         })
     }
@@ -576,10 +561,10 @@ impl Service {
     /// proven to be theirs. Until then, rules and staff must not learn these.
     async fn after_first_proof(
         &self,
-        found: Option<&Stored<TicketRecord>>,
+        existing: Option<&Stored<TicketRecord>>,
         batch: &Batch,
     ) -> Option<Ticket> {
-        let record = &found?.value;
+        let record = &existing?.value;
         let is_mail = record.ticket().channel() == TicketChannel::Email;
         if !is_mail || record.shows_customer || batch.conversation.outbound {
             return None;
@@ -602,6 +587,8 @@ impl Service {
             self.resolve_relation(position.cell, ticket, &mut piece.content).await?;
             self.identify_sender(ticket, &mut piece.content).await?;
         }
+
+        // The ticket's earlier mails decide who receives a reply that was written in the conversation.
         let is_reply = |piece: &Piece| matches!(piece.origin(), Some((ActorKind::Staff, _)));
         if position.batch.pieces.iter().any(is_reply) && ticket.channel() == TicketChannel::Email {
             position.batch.earlier =
@@ -610,41 +597,48 @@ impl Service {
         Ok(())
     }
 
-    /// Copies a batch into the ticket that was found, or else into a new one.
+    /// Copies a batch into the `existing` ticket, or else into a new one.
     async fn commit_batch(
         &self,
         mut position: Position,
-        found: Option<Stored<TicketRecord>>,
+        existing: Option<Stored<TicketRecord>>,
         channel: Option<ChannelInfo>,
         mut writes: Transaction,
         options: Options<'_>,
     ) -> Result<Step, Refusal> {
+        // The copy itself is pure, so everything that it needs is read first.
         let envelope_ids = self.open_envelopes(position.home, &mut position.batch).await?;
-        let record = match &found {
-            Some(found) => found.value.clone(),
+        let record = match &existing {
+            Some(existing) => existing.value.clone(),
             None => self.first_record(&position, channel.as_ref()).await?,
         };
         let ticket_id = record.id();
-        if found.is_some() && position.batch.conversation.asynchronous {
+        if existing.is_some() && position.batch.conversation.asynchronous {
             self.find_repeats(&mut position, &ticket_id).await?;
         }
         self.complete_pieces(&mut position, &record, &mut writes).await?;
-        let proven = Box::pin(self.after_first_proof(found.as_ref(), &position.batch)).await;
-        let Position { home, cell, cursor: read, batch } = position;
+        let proven = Box::pin(self.after_first_proof(existing.as_ref(), &position.batch)).await;
+
+        let Position { home, cell, cursor: stored_cursor, batch } = position;
         let conversation = &batch.conversation;
-        let mut cursor = read.as_ref().map(|read| read.value.clone()).unwrap_or_default();
+        let mut cursor =
+            stored_cursor.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         cursor.conversation_id.clone_from(&conversation.conversation_id);
         cursor.ticket_id.clone_from(&ticket_id);
-        cursor.is_first |= found.is_none();
+        cursor.is_first |= existing.is_none();
+
         // Channels stop at `Traffic`, so what they have accepted has room. Chats have no such limit.
-        let headroom = match (&found, conversation.asynchronous) {
-            (Some(_), _) => Headroom::Reserve,
-            (None, true) => Headroom::Upkeep,
-            (None, false) => Headroom::Traffic,
+        let headroom = if existing.is_some() {
+            Headroom::Reserve
+        } else if conversation.asynchronous {
+            Headroom::Upkeep
+        } else {
+            Headroom::Traffic
         };
+
         let policy = self.policy()?;
-        let mut edit = match found {
-            Some(found) => Edit::resume(&policy, found, Actor::system()),
+        let mut edit = match existing {
+            Some(existing) => Edit::resume(&policy, existing, Actor::system()),
             None => Edit::create(&policy, record, &TicketChanges::default(), Actor::customer()),
         };
         edit.writes = writes;
@@ -657,29 +651,35 @@ impl Service {
             edit.ticket.connect(channel.as_ref(), TicketChannel::Chat);
         }
         copy(&mut edit, &mut cursor, &batch);
+        let (mut writes, _) = self.finish(edit)?;
+
+        // The cursor commits with the entries, so that no item is copied twice.
         cursor.expires_wall_ms = if cursor.is_ended {
             self.context.expiry_after_archive_ms(conversation.ended_wall_ms)
         } else {
             0
         };
-        let (mut writes, _) = self.finish(edit)?;
-        writes.create_or_update(read.as_ref(), &cursor).use_headroom(headroom);
-        let sync_task = options.sync_task.filter(|_| batch.is_complete && cell == home);
-        if let Some(sync_task) = sync_task {
-            writes
-                .require_unchanged(sync_task)
-                .delete::<SyncTask>(&sync_task.value.conversation_id);
+        writes.create_or_update(stored_cursor.as_ref(), &cursor).use_headroom(headroom);
+
+        let mut has_deleted_task = false;
+        if let Some(task) = options.sync_task
+            && batch.is_complete
+            && cell == home
+        {
+            writes.require_unchanged(task).delete::<SyncTask>(&task.value.conversation_id);
+            has_deleted_task = true;
         }
+
         if !self.commit_copy(cell, writes, home, &envelope_ids).await? {
             return Ok(Step::Conflict);
         }
-        if read.is_none() && channel.is_some() {
+        if stored_cursor.is_none() && channel.is_some() {
             log_ticket(&conversation.conversation_id, &ticket_id);
         }
         if !batch.is_complete {
             return Ok(Step::More);
         }
-        Ok(Step::Done { ticket_id: Some(ticket_id), has_deleted_task: sync_task.is_some() })
+        Ok(Step::Done { ticket_id: Some(ticket_id), has_deleted_task })
     }
 
     /// Commits a copy and deletes its envelopes. Returns false after a conflict.
@@ -696,6 +696,7 @@ impl Service {
         for id in envelope_ids {
             deletions.delete::<EnvelopeRecord>(id);
         }
+
         let is_committed = store.commit(cell, writes).await?.is_some();
         if is_committed && !afterward.is_empty() {
             // An envelope that is left over expires.

@@ -10,7 +10,9 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{Purpose, Transaction, not_allowed, principal};
 use ticket_records::model::{self, user_of};
+use ticket_records::state::Callback;
 
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::messages::UNDO_MS;
 use crate::stored::{Job, RuleState, StatusUndo};
@@ -26,13 +28,27 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
         => bulk::by_cell(service, request, call, undo_all(service, request, call)).await,
 });
 
+/// Whether an edit can be taken back.
+pub(crate) enum Undoable {
+    No,
+    Yes(Box<UndoPoint>),
+    /// The edit takes back another.
+    IsUndo,
+}
+
 /// The state to which the actor can return from an edit.
+#[derive(Clone)]
 pub(crate) struct UndoPoint {
     ticket: Ticket,
     undo: StatusUndo,
 }
 
 impl Edit<'_> {
+    /// Returns true if this edit takes back another.
+    pub(crate) fn is_undoing(&self) -> bool {
+        matches!(self.undoable, Undoable::IsUndo)
+    }
+
     /// Lets the actor undo the rest of this edit if it changes the status. Only a user can.
     pub(crate) fn allow_undo(&mut self) {
         if self.policy.user(&self.actor.user).is_none() || self.ticket.spam {
@@ -47,16 +63,16 @@ impl Edit<'_> {
             waiting_since_wall_ms: self.ticket.waiting_since_wall_ms,
             resolved_wall_ms: self.ticket.resolved_wall_ms,
             with_supervisor: self.ticket.with_supervisor,
-            awaits_call: self.routing.awaits_call,
+            awaits_call: self.state.callback() == Callback::Owed,
             periods: Some(RuleState { runs: Vec::new(), ..self.rule_state.clone() }),
             ..StatusUndo::default()
         };
-        self.undo_point = Some(UndoPoint { ticket: self.ticket.clone(), undo });
+        self.undoable = Undoable::Yes(Box::new(UndoPoint { ticket: self.ticket.clone(), undo }));
     }
 
     /// Adds a job that follows from the new status. It waits for as long as that can be undone.
     pub(crate) fn put_unless_undone(&mut self, mut job: Job) {
-        if let Some(point) = &mut self.undo_point {
+        if let Undoable::Yes(point) = &mut self.undoable {
             job.due_wall_ms = point.undo.until_wall_ms;
             point.undo.held_job_ids.push(job.id.clone());
         }
@@ -66,12 +82,16 @@ impl Edit<'_> {
     /// Stores what takes this edit back, or else forgets an earlier change that it makes final.
     pub(crate) fn conclude_undo(&mut self, before: Option<&Ticket>) {
         let state = |ticket: &Ticket| (ticket.status, ticket.snoozed_until_wall_ms, ticket.spam);
-        let point = self.undo_point.take();
-        let point = point.filter(|point| state(&point.ticket) != state(&self.ticket));
+        let point = match &self.undoable {
+            Undoable::Yes(point) if state(&point.ticket) != state(&self.ticket) => {
+                Some(UndoPoint::clone(point))
+            }
+            _ => None,
+        };
         let Some(UndoPoint { ticket: earlier, mut undo }) = point else {
             let is_overtaken = before.map(state) != Some(state(&self.ticket))
-                || self.has_responded
-                || self.triggers.contains(&RuleTrigger::CustomerWrote);
+                || self.has_responded()
+                || self.occasion.has(RuleTrigger::CustomerWrote);
             let now_ms = self.policy.now_ms;
             self.record.status_undo.take_if(|undo| is_overtaken || undo.until_wall_ms < now_ms);
             return;
@@ -87,7 +107,7 @@ impl Edit<'_> {
         }
         let mut inverse = TicketChanges::restoring(&earlier, &self.ticket);
         // The author of a reply keeps the ticket, because they usually write another.
-        inverse.assignee.take_if(|_| self.has_responded && self.ticket.assignee == undo.user);
+        inverse.assignee.take_if(|_| self.has_responded() && self.ticket.assignee == undo.user);
         undo.inverse = Some(inverse);
         undo.revision = self.ticket.revision;
         self.record.status_undo = Some(undo);
@@ -103,12 +123,14 @@ impl Edit<'_> {
         if self.exchange.reply_sequence != 0 && changes.status() == TicketStatus::New {
             changes.set_status(TicketStatus::Open);
         }
-        self.is_undoing = true;
-        self.retracted_wall_ms = Some(self.ticket.resolved_wall_ms).filter(|at_ms| *at_ms != 0);
+        self.undoable = Undoable::IsUndo;
+        self.report_retraction(Some(self.ticket.resolved_wall_ms).filter(|at_ms| *at_ms != 0));
         self.apply(&changes);
         self.ticket.resolved_wall_ms = undo.resolved_wall_ms;
         self.ticket.with_supervisor |= undo.with_supervisor;
-        self.routing.awaits_call |= undo.awaits_call;
+        if undo.awaits_call {
+            self.state.owe_call();
+        }
         if !has_replied {
             self.exchange.unseen_wall_ms = self.exchange.unseen_wall_ms.max(undo.unseen_wall_ms);
             self.resume_wait_since(undo.waiting_since_wall_ms);
@@ -125,13 +147,10 @@ impl Service {
         id: &str,
         caller: &Principal,
     ) -> Result<(Transaction, Ticket), Refusal> {
-        let (cell, mut found) = self.visible(id, caller).await?;
-        let ticket = found.value.ticket();
+        let (cell, found) = self.visible(id, caller).await?;
         // The end of a chat resolves its ticket only when it is copied.
-        if !ticket.conversation_id.is_empty() {
-            self.sync_open(id, &ticket.conversation_id).await?;
-            found = self.read(id).await?.1;
-        }
+        let found = self.up_to_date(&found, CatchUp::Always).await?.stored;
+
         let policy = self.policy()?;
         let undo = found.value.status_undo.clone();
         let undo = undo.filter(|undo| undo.user == user_of(caller));

@@ -1,17 +1,13 @@
 //! Changes tickets, comments on them and replies to their customers, one at a time or in bulk.
 //!
-//! A reply to a chat or a messenger enters the open conversation, whose stream the customer may be
-//! reading, and Sync copies it. Any other reply commits together with its outbox message and the
-//! changes.
-//!
-//! Every reply, whether it comes from the inbox, the API, a macro or a bulk update, is an [`Update`].
-//! [`crate::seen`] has the rules for those that cross another message.
+//! Every change or reply, whether it comes from the inbox, the API, a macro or a bulk update, is an
+//! [`Update`], which [`execute`] runs. [`crate::reply`] follows a reply to the outbox, and
+//! [`crate::seen`] has the rules for one that crosses another message.
 
 use std::collections::BTreeSet;
 
 use proto_api::v1::{ConversationSummary, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::is_transient;
 use requests::validate;
 use service_kit::{
     Entity as _, Transaction, check_revision, not_allowed, principal, require, retry_on_conflict,
@@ -20,8 +16,10 @@ use ticket_records::check::{self, TAGS_MAX};
 use ticket_records::model::{self, Policy, user_of};
 use tokio::sync::OnceCell;
 
+use crate::current::CatchUp;
 use crate::edit::{Actor, Edit, require_editable};
 use crate::messages::Comment;
+use crate::reply::{ConversationReply, reply_to_ticket};
 use crate::seen::ReadPosition;
 use crate::stored::TicketRecord;
 use crate::v1::{
@@ -37,7 +35,7 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::BulkUpdateTicketsRequest where cell = service.common_cell(request)
         => bulk::by_cell(service, request, call, bulk_update(service, request, call)).await,
     v1::ReplyToTicketRequest where cell = service.cell_of(&request.ticket_id)
-        => reply(service, request, call).await,
+        => reply_to_ticket(service, request, call).await,
 });
 
 /// Validates changes, including the problem and the conversation that they link.
@@ -124,7 +122,7 @@ impl Update {
     }
 
     /// Returns true if the caller takes an unassigned ticket, as the author of a single reply does.
-    fn assigns(&self) -> bool {
+    pub(crate) fn assigns(&self) -> bool {
         let hands_over = self.changes.assignee.is_some() || self.changes.queue.is_some();
         self.is_reply() && !self.is_bulk && !hands_over
     }
@@ -146,22 +144,49 @@ impl Update {
         self.is_reply() || self.sets_aside() || !self.changes.problem_id().is_empty()
     }
 
+    /// Checks that the update fits the ticket as the request finds it.
+    fn check(&self, policy: &Policy, ticket: &Ticket) -> Result<(), Refusal> {
+        if let Some(revision) = self.revision {
+            check_revision("ticket", ticket.revision, revision)?;
+        }
+        if !self.only_unlinks() {
+            require_editable(ticket)?;
+        }
+        check_fit(policy, ticket, &self.changes)?;
+        if self.applied_macro.iter().any(|applied| !policy.offers_macro(applied, ticket)) {
+            return Err(not_allowed("the ticket does not meet the macro's conditions"));
+        }
+        Ok(())
+    }
+
+    /// Returns what the caller has seen of a ticket. Without a position, that is its whole timeline.
+    fn seen_in(&self, record: &TicketRecord) -> ReadPosition {
+        let mut seen = self.seen.clone();
+        seen.conversation_id.clone_from(&record.ticket().conversation_id);
+        if seen.sequence == 0 {
+            seen.sequence = record.last_sequence;
+        }
+        seen
+    }
+
     /// Marks the messages that the caller deals with as seen, unless another has crossed the update.
-    fn note_reading(&self, edit: &mut Edit, is_current: bool, is_crossed: bool) {
+    fn note_reading(&self, edit: &mut Edit, reading: Reading) {
         if !self.handles_request() {
             return;
         }
-        if is_current {
-            edit.mark_seen();
-        } else if is_crossed && (self.is_reply() || edit.ticket.awaits_reply) {
-            edit.keep_waiting();
-            edit.reopen();
+        match reading {
+            Reading::Current => edit.mark_seen(),
+            Reading::Crossed if self.is_reply() || edit.ticket.awaits_reply => {
+                edit.keep_waiting();
+                edit.reopen();
+            }
+            Reading::Crossed | Reading::Unknown => {}
         }
     }
 
     /// Returns true if the caller says what they have read. A revision does, because every message
     /// from the customer changes it.
-    fn has_read_position(&self) -> bool {
+    pub(crate) fn has_read_position(&self) -> bool {
         self.revision.is_some() || self.seen.sequence != 0 || self.seen.item != 0
     }
 
@@ -185,9 +210,20 @@ impl Update {
     }
 
     /// Returns true for a reply whose author says what they have read.
-    fn can_collide(&self) -> bool {
+    pub(crate) fn can_collide(&self) -> bool {
         self.is_reply() && self.seen.sequence != 0
     }
+}
+
+/// Whether the caller knows all that needs their attention when their update commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    /// They have read the customer's latest message.
+    Current,
+    /// A message has arrived that they have not read, or their reply has failed.
+    Crossed,
+    /// They may have missed a message, but their update does not put it aside.
+    Unknown,
 }
 
 /// What an update has done before its transaction. This happens once, however often that is tried.
@@ -200,6 +236,32 @@ struct Prepared {
     has_synced: bool,
     /// The assignee that the author of a reply replaces, because the ticket was released.
     takes_from: Option<String>,
+}
+
+impl Prepared {
+    /// `has_failed` is true if the update's reply went through the conversation, and has failed since.
+    fn reading(&self, update: &Update, edit: &Edit, has_failed: bool) -> Reading {
+        if has_failed || edit.has_message_after(&self.seen) {
+            Reading::Crossed
+        } else if !self.is_too_soon {
+            Reading::Current
+        } else if update.sets_aside() {
+            Reading::Crossed
+        } else {
+            Reading::Unknown
+        }
+    }
+
+    /// Returns the update's changes, which give a ticket without an owner to the author of a reply.
+    fn changes(&self, update: &Update, ticket: &Ticket, caller: &Principal) -> TicketChanges {
+        let mut changes = update.changes.clone();
+        let was_released = self.takes_from.as_ref() == Some(&ticket.assignee);
+        // A live chat's ticket follows the agent who has the conversation.
+        if update.assigns() && (was_released || ticket.is_unassigned()) && !ticket.live {
+            changes.assignee = Some(user_of(caller));
+        }
+        changes
+    }
 }
 
 impl Service {
@@ -258,6 +320,7 @@ impl Service {
         for queue in update.changes.queue.iter().chain([&record.ticket().queue]) {
             self.policy()?.check_mentions(given, queue)?;
         }
+
         let resolves = update.changes.status() == TicketStatus::Resolved;
         let mut comment = if given.public && !record.ticket().internal {
             Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
@@ -265,42 +328,12 @@ impl Service {
         } else {
             self.checked_comment(record.ticket(), given, resolves, caller).await?
         };
+
         if comment.is_public {
             comment.message_id =
                 self.reply_id(record, &comment, &update.request_id, caller).await?;
         }
         Ok(Some(comment))
-    }
-
-    /// Returns a reply's message ID. It is the request ID, unless a colleague's message has that.
-    async fn reply_id(
-        &self,
-        record: &TicketRecord,
-        reply: &Comment,
-        request_id: &str,
-        caller: &Principal,
-    ) -> Result<String, Refusal> {
-        let (cell, id) = self.locate(&record.id())?;
-        let user = user_of(caller);
-        let earlier = self.message(cell, &id, ActorKind::Staff, request_id).await?;
-        let is_taken = earlier.is_some_and(|earlier| {
-            earlier.entry().actor != user && earlier.entry().text != reply.text
-        });
-        Ok(if is_taken { model::hash(&[&user, request_id]) } else { request_id.to_owned() })
-    }
-
-    /// Returns true if an earlier attempt of an update has written its reply into the conversation.
-    async fn has_reply(
-        &self,
-        cell: u32,
-        ticket: &Ticket,
-        update: &Update,
-    ) -> Result<bool, Refusal> {
-        let id = &ticket.ticket_id;
-        if !ticket.conversation_id.is_empty() {
-            self.sync_open(id, &ticket.conversation_id).await?;
-        }
-        Ok(self.message(cell, id, ActorKind::Staff, &update.request_id).await?.is_some())
     }
 
     /// Checks an update, copies what the caller may have seen live, and writes a reply into the
@@ -311,85 +344,51 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<Prepared, Refusal> {
         let caller = principal(call)?;
-        let (cell, found) = self.visible(&update.ticket_id, caller).await?;
-        let ticket = found.value.ticket();
-        let id = &ticket.ticket_id;
-        if ticket.status() != TicketStatus::Merged || !self.has_reply(cell, ticket, update).await? {
-            if let Some(revision) = update.revision {
-                check_revision("ticket", ticket.revision, revision)?;
-            }
-            if !update.only_unlinks() {
-                require_editable(ticket)?;
-            }
-            let policy = self.policy()?;
-            check_fit(&policy, ticket, &update.changes)?;
-            if update.applied_macro.iter().any(|applied| !policy.offers_macro(applied, ticket)) {
-                return Err(not_allowed("the ticket does not meet the macro's conditions"));
-            }
+        let (_, stored) = self.visible(&update.ticket_id, caller).await?;
+        let record = &stored.value;
+        let ticket = record.ticket();
+
+        // A reply that is on its way is not refused because of a merge that came after it.
+        let is_overtaken_by_merge = ticket.status() == TicketStatus::Merged
+            && self.has_reply(&stored, &update.request_id).await?;
+        if !is_overtaken_by_merge {
+            update.check(&self.policy()?, ticket)?;
         }
+
         let is_too_soon = update.handles_request()
             && !update.has_read_position()
-            && self.has_fresh_message(&found.value).await?;
-        let comment = self.checked_message(&found.value, update, caller).await?;
-        let mut seen = update.seen.clone();
-        seen.conversation_id.clone_from(&ticket.conversation_id);
-        if seen.sequence == 0 {
-            seen.sequence = found.value.last_sequence;
-        }
+            && self.has_fresh_message(record).await?;
+        let comment = self.checked_message(record, update, caller).await?;
+        let seen = update.seen_in(record);
+        let takes = ticket.is_unassigned() && update.assigns();
+        let takes_from = takes.then(|| ticket.assignee.clone());
+
+        // A mail never enters the conversation, because no customer reads that.
         let is_mail = ticket.channel() == TicketChannel::Email;
         let line = comment.as_ref().filter(|comment| comment.is_public && !is_mail);
-        let is_behind = ticket.live || seen.item > ticket.conversation_sequence;
-        let needs_copy = is_behind || line.is_some();
-        let takes = ticket.is_unassigned() && update.assigns();
+        let is_behind_caller = ticket.live || seen.item > ticket.conversation_sequence;
+        let needs_copy = is_behind_caller || line.is_some();
+
+        // A ticket is put aside only with all of its customer's messages in it.
         let mut has_synced = false;
         if !ticket.conversation_id.is_empty() && (needs_copy || update.sets_aside()) {
-            let open = self.sync_open(id, &ticket.conversation_id).await?;
-            let is_copied =
+            let open = self.up_to_date(&stored, CatchUp::Always).await?.conversation;
+            let was_copied =
                 |open: &ConversationSummary| open.last_sequence <= ticket.conversation_sequence;
             // An answered call changes its ticket without an item.
-            has_synced = needs_copy || ticket.is_phone() || !open.as_ref().is_some_and(is_copied);
-            if let Some((open, line)) = open.zip(line)
-                && self.message(cell, id, ActorKind::Staff, &line.message_id).await?.is_none()
+            has_synced = needs_copy || ticket.is_phone() || !open.as_ref().is_some_and(was_copied);
+
+            if let Some(conversation) = &open
+                && let Some(comment) = line
             {
-                if update.has_read_position() {
-                    let author = Actor::of(caller, &self.policy()?);
-                    let claim = |edit: &mut Edit| {
-                        if update.can_collide() {
-                            edit.check_collision(&seen)?;
-                        }
-                        edit.claim_reply(&line.message_id, &seen);
-                        Ok(true)
-                    };
-                    self.change_as(author, id, claim).await?;
-                }
-                let picks = takes || ticket.assignee == caller.name;
-                let is_read = found.value.exchange().customer_sequence <= seen.sequence;
-                let seen_item =
-                    seen.item.max(if is_read { ticket.conversation_sequence } else { 0 });
-                self.write_line(id, &open, line, seen_item, picks, caller).await?;
+                let seen = &seen;
+                let reply =
+                    ConversationReply { update, comment, record, conversation, seen, caller };
+                self.reply_in_conversation(&reply).await?;
             }
         }
-        let takes_from = takes.then(|| ticket.assignee.clone());
-        Ok(Prepared { comment, seen, is_too_soon, has_synced, takes_from })
-    }
 
-    /// Writes a reply into a ticket's conversation and copies it. A refused one gives up its claim.
-    async fn write_line(
-        &self,
-        id: &str,
-        open: &ConversationSummary,
-        line: &Comment,
-        seen_item: u64,
-        picks: bool,
-        caller: &Principal,
-    ) -> Result<(), Refusal> {
-        let written = self.write_into(open, line, seen_item, picks, caller).await;
-        if written.as_ref().is_err_and(|refused| !is_transient(refused)) {
-            let release = |edit: &mut Edit| Ok(edit.release_claim(&line.message_id).is_some());
-            self.change_as(Actor::system(), id, release).await?;
-        }
-        written?;
-        self.sync_open(id, &open.conversation_id).await.map(drop)
+        Ok(Prepared { comment, seen, is_too_soon, has_synced, takes_from })
     }
 
     /// Returns an update's transaction, the changed ticket and the sequence number of its comment.
@@ -398,29 +397,32 @@ impl Service {
         update: &Update,
         prepared: &Prepared,
         caller: &Principal,
-    ) -> Result<(Transaction, v1::ReplyToTicketResponse), Refusal> {
+    ) -> Result<(Transaction, Changed), Refusal> {
         // The caller was admitted before the conversation could change the ticket's queue.
-        let (cell, found) = self.read(&update.ticket_id).await?;
-        let reply = prepared.comment.as_ref().filter(|comment| comment.is_public);
+        let (cell, stored) = self.read(&update.ticket_id).await?;
+
+        // Sync has already copied a reply that went through the conversation.
         let mut copied = None;
         let mut body = Transaction::default();
-        if let Some(reply) = reply {
-            let id = found.value.id();
+        if let Some(reply) = prepared.comment.as_ref().filter(|comment| comment.is_public) {
+            let id = stored.value.id();
             copied = self.message(cell, &id, ActorKind::Staff, &reply.message_id).await?;
-            body = self.body_writes(found.value.ticket(), reply).await?;
+            body = self.body_writes(stored.value.ticket(), reply).await?;
         }
+        let mut sequence = copied.as_ref().map(|copied| copied.entry().sequence);
+
         let policy = self.policy()?;
-        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        let mut edit = Edit::new(&policy, stored, Actor::of(caller, &policy));
+
         // A reply that is on its way succeeds, although a merge has made its changes pointless.
-        if let Some(copied) = &copied
-            && edit.ticket.status() == TicketStatus::Merged
-        {
-            let entry = TicketEntry { sequence: copied.entry().sequence, ..TicketEntry::default() };
-            let (writes, ticket) = self.finish(edit)?;
-            let response = v1::ReplyToTicketResponse { ticket: Some(ticket), entry: Some(entry) };
-            return Ok((writes, response));
+        if copied.is_some() && edit.ticket.status() == TicketStatus::Merged {
+            return self.finish_update(edit, sequence);
         }
-        if let Some(revision) = update.revision.filter(|_| !prepared.has_synced) {
+
+        // The ticket can have changed since `prepare_update`. What the update has copied does not count.
+        if let Some(revision) = update.revision
+            && !prepared.has_synced
+        {
             check_revision("ticket", edit.ticket.revision, revision)?;
         }
         if !update.only_unlinks() {
@@ -429,65 +431,81 @@ impl Service {
         if update.can_collide() && copied.is_none() {
             edit.check_collision(&prepared.seen)?;
         }
+
         if update.changes.status() != TicketStatus::Unspecified {
             edit.allow_undo();
         }
-        let mut sequence = copied.as_ref().map(|copied| copied.entry().sequence);
-        let added = prepared.comment.as_ref().filter(|_| copied.is_none());
-        if let Some(comment) = added {
+        if let Some(comment) = &prepared.comment
+            && copied.is_none()
+        {
             sequence = Some(edit.comment(comment)?);
             edit.writes.append(body);
         }
-        let mut changes = update.changes.clone();
-        let was_released = prepared.takes_from.as_ref() == Some(&edit.ticket.assignee);
-        if update.assigns() && (was_released || edit.ticket.is_unassigned()) && !edit.ticket.live {
-            changes.assignee = Some(user_of(caller));
-        }
-        // A reply that went through the conversation can fail before its status is set.
-        let has_failed = copied.iter().any(|copied| copied.reply_state() == ReplyState::Failed);
-        let is_crossed = has_failed
-            || edit.has_message_after(&prepared.seen)
-            || (prepared.is_too_soon && update.sets_aside());
-        let is_current = !is_crossed && !prepared.is_too_soon;
+        let changes = prepared.changes(update, &edit.ticket, caller);
+
+        // This precedes the changes, because an unseen message keeps the status from being set.
+        let has_failed = copied.is_some_and(|copied| copied.reply_state() == ReplyState::Failed);
+        let reading = prepared.reading(update, &edit, has_failed);
+        update.note_reading(&mut edit, reading);
         // A program that only sets a tag or a field has shown the message to no one.
-        edit.is_informed = is_current && caller.role() != Role::Integration;
-        update.note_reading(&mut edit, is_current, is_crossed);
+        if reading == Reading::Current && caller.role() != Role::Integration {
+            edit.occasion.note_informed_person();
+        }
+
         edit.apply(&changes);
-        update.external_id.iter().for_each(|external_id| edit.set_external_id(external_id));
-        edit.routing.is_left_open |= changes.status() == TicketStatus::Open;
+        if let Some(external_id) = &update.external_id {
+            edit.set_external_id(external_id);
+        }
+        if changes.status() == TicketStatus::Open {
+            edit.state.leave_open();
+        }
         if let Some(applied) = &update.applied_macro {
             edit.complete_macro(applied);
         }
+
+        self.finish_update(edit, sequence)
+    }
+
+    /// Completes an update's edit. `sequence` is the entry of its comment.
+    fn finish_update(
+        &self,
+        edit: Edit,
+        sequence: Option<u32>,
+    ) -> Result<(Transaction, Changed), Refusal> {
         let (writes, ticket) = self.finish(edit)?;
         let entry = sequence.map(|sequence| TicketEntry { sequence, ..TicketEntry::default() });
-        Ok((writes, v1::ReplyToTicketResponse { ticket: Some(ticket), entry }))
+        Ok((writes, Changed { ticket: Some(ticket), entry }))
     }
 }
 
+/// Prepares an update once, and then tries its transaction until that commits.
 pub(crate) async fn execute(
     service: &Service,
     update: Update,
     call: &ForwardCall,
-) -> Result<v1::ReplyToTicketResponse, Refusal> {
+) -> Result<Changed, Refusal> {
     let caller = principal(call)?;
     let (cell, id) = service.locate(&update.ticket_id)?;
     let prepared = OnceCell::new();
-    let rule = || async {
+
+    let attempt = || async {
         // This comes first, because a refusal must not follow a reply in the conversation.
         let claim = match &update.external_id {
             Some(wanted) => Box::pin(service.claim_for_ticket(&id, wanted, caller)).await?,
             None => Transaction::default(),
         };
+
         let prepare = || Box::pin(service.prepare_update(&update, call));
         let prepared = prepared.get_or_try_init(prepare).await?;
         let (mut writes, response) = service.decide_update(&update, prepared, caller).await?;
+
         writes.append(claim);
         if let Some(sent) = update.sent_draft(id.clone()) {
             writes.append(service.empty_draft(cell, sent, caller).await?);
         }
         Ok((writes, response))
     };
-    service.write_entry(call, cell, &update.request_id, rule).await
+    service.write_entry(call, cell, &update.request_id, attempt).await
 }
 
 /// Returns the validated changes of an update, which must change or add something.
@@ -530,36 +548,6 @@ async fn update(
     let changed = execute(service, update, call).await?;
     let Changed { ticket, entry } = service.with_entry(changed).await?;
     Ok(v1::UpdateTicketResponse { ticket, entry })
-}
-
-async fn reply(
-    service: &Service,
-    request: &v1::ReplyToTicketRequest,
-    call: &ForwardCall,
-) -> Result<v1::ReplyToTicketResponse, Refusal> {
-    if let Some(earlier) = service.repeated(call, &request.request_id).await? {
-        return Ok(earlier);
-    }
-    require(request.status() != TicketStatus::New, "status", "cannot be set to new")?;
-    let changes = TicketChanges {
-        status: request.status,
-        snoozed_until_wall_ms: request.snoozed_until_wall_ms,
-        ..TicketChanges::default()
-    };
-    let update = Update {
-        request_id: request.request_id.clone(),
-        ticket_id: request.ticket_id.clone(),
-        revision: None,
-        changes: checked(service, changes, call).await?,
-        external_id: None,
-        comment: Some(public_comment(request.text.clone(), request.attachment_ids.clone())),
-        mail: request.mail.clone().unwrap_or_default(),
-        is_bulk: false,
-        seen: ReadPosition::new(request.seen_sequence, request.seen_conversation_sequence),
-        applied_macro: None,
-        is_from_draft: request.from_draft,
-    };
-    service.with_entry(execute(service, update, call).await?).await
 }
 
 async fn bulk_update(

@@ -6,8 +6,10 @@
 //! Invariant: within an edit, only this module changes `awaits_reply` and `waiting_since_wall_ms`.
 
 use service_kit::{ReplyWait, WaitState};
+use ticket_records::state::Attendance;
 
 use crate::edit::Edit;
+use crate::events::TicketEvent;
 use crate::stored::{ClockUndo, Countdown, TicketRecord, Wait};
 use crate::v1::{ActorKind, TicketStatus};
 
@@ -32,7 +34,7 @@ impl Edit<'_> {
             wait.ended_wall_ms = 0;
             self.ticket.wait_since(wait.since_wall_ms);
         } else if !self.ticket.awaits_reply {
-            self.start_wait(self.now_ms);
+            self.start_wait(self.now_ms());
         }
     }
 
@@ -82,7 +84,7 @@ impl Edit<'_> {
             }
             for number in (wait.number + 1..=self.clock.last_number).rev().take(RETRACTIONS_MAX) {
                 let state = WaitState::Retracted;
-                self.past_waits.push(ReplyWait { number, state, ..ReplyWait::default() });
+                self.report_past_wait(ReplyWait { number, state, ..ReplyWait::default() });
             }
             self.ticket.wait_since(wait.since_wall_ms);
             self.clock.wait = Some(wait);
@@ -101,7 +103,7 @@ impl Edit<'_> {
             if !self.clock.wait.as_ref().is_some_and(Wait::is_open) {
                 self.open_wait(older.since_wall_ms);
             }
-            self.hand_to_staff(self.now_ms);
+            self.hand_to_staff(self.now_ms());
             self.time_wait();
             self.clock.wait.get_or_insert_default().absorb(&older);
             if let (Some(own), Some(resolution)) = (&mut self.clock.resolution, other.resolution) {
@@ -122,31 +124,32 @@ impl Edit<'_> {
     /// not, because they would hide how long the other tickets take.
     pub(crate) fn resolve_clock(&mut self) {
         let is_unanswered =
-            !self.routing.latest_conversation_id.is_empty() && self.exchange.reply_sequence == 0;
-        self.clock.has_resolution_result = !self.routing.is_attended && !is_unanswered;
+            self.state.latest_conversation_id().is_some() && self.exchange.reply_sequence == 0;
+        let is_attended = self.state.attendance() == Attendance::Present;
+        self.clock.has_resolution_result = !is_attended && !is_unanswered;
     }
 
     /// Brings the wait and the deadlines into line with the outcome of the edit.
     pub(crate) fn settle_clock(&mut self) {
-        let open = self.routing.open.first().cloned();
-        let is_live = open.as_ref().is_some_and(|open| open.is_live);
+        let is_live = self.state.is_live();
         if self.has_unwritten_request() {
             self.resume_wait();
         }
         if !self.ticket.awaits_reply || self.ticket.status() == TicketStatus::Resolved {
-            self.end_wait(self.now_ms, None);
+            self.end_wait(self.now_ms(), None);
         } else if !self.clock.wait.as_ref().is_some_and(Wait::is_open) {
             // The time before an import does not count against a target.
-            self.open_wait(self.now_ms);
+            self.open_wait(self.now_ms());
         }
-        if open.is_some_and(|open| open.is_with_bot) {
+
+        if self.state.is_with_bot() {
             if let Some(wait) = self.clock.wait.as_mut().filter(|wait| wait.number == 0) {
                 wait.is_with_bot = true;
             }
         } else if self.ticket.is_active() {
-            self.hand_to_staff(self.now_ms);
+            self.hand_to_staff(self.now_ms());
             if !is_live && self.time_wait() && !self.is_new() && !self.clock.responded {
-                self.emit("ticket.queued", &[]);
+                self.emit(TicketEvent::Queued);
             }
         }
         self.plan_sla();
@@ -155,11 +158,11 @@ impl Edit<'_> {
     /// Gives a wait that an import has brought a countdown from now, or ends one that it has answered.
     pub(crate) fn settle_imported_wait(&mut self) {
         if !self.ticket.awaits_reply {
-            self.end_wait(self.now_ms, None);
+            self.end_wait(self.now_ms(), None);
         } else if !self.clock.wait.as_ref().is_some_and(Wait::is_open) {
             // A restatement has only the latest wait, so this one replaces the earlier one.
             self.clock.last_number = 0;
-            self.open_wait(self.now_ms);
+            self.open_wait(self.now_ms());
             self.time_wait();
         }
     }
@@ -167,16 +170,16 @@ impl Edit<'_> {
     /// Returns true if the customer waits without having written: they have asked to be called back,
     /// or someone is logging their request without writing to them.
     fn has_unwritten_request(&self) -> bool {
-        let is_requested = match self.routing.open.first() {
+        let is_requested = match self.state.conversation() {
             Some(open) => self.ticket.is_phone() && self.record.shows_customer && !open.is_live,
-            None => self.is_new() && !self.routing.is_routed && self.ticket.preview.is_empty(),
+            None => self.is_new() && !self.state.is_routed() && self.ticket.preview.is_empty(),
         };
         is_requested && self.ticket.is_active() && !self.ticket.internal && !self.clock.responded
     }
 
     /// Returns the time of an entry, which is now if it has none or comes from a faster clock.
     fn own_time(&self, wall_ms: u64) -> u64 {
-        if wall_ms == 0 { self.now_ms } else { wall_ms.min(self.policy.now_ms) }
+        if wall_ms == 0 { self.now_ms() } else { wall_ms.min(self.policy.now_ms) }
     }
 
     /// Shows that the customer has waited at least since a time, unless that is 0.
@@ -192,11 +195,13 @@ impl Edit<'_> {
         let wait = Wait {
             is_first: !self.clock.responded,
             since_wall_ms,
-            conversation_id: self.routing.latest_conversation_id.clone(),
+            conversation_id: self.state.latest_conversation_id().unwrap_or_default().to_owned(),
             ..Wait::default()
         };
         let Some(earlier) = self.clock.wait.replace(wait) else { return };
-        self.past_waits.extend(earlier.report(&self.ticket));
+        if let Some(past) = earlier.report(&self.ticket) {
+            self.report_past_wait(past);
+        }
         if earlier.is_first && earlier.replier.is_some() {
             self.clock.first_wait = Some(earlier);
         }

@@ -506,7 +506,7 @@ async fn a_reply_is_translated_once_and_only_for_its_agent() {
     let fixture = Fixture::enabled().await;
     assert_eq!(fixture.call(GUEST, &reply("你好")).await, Err(ErrorReason::PermissionDenied));
     fixture.server.say("Gut", "length");
-    assert_eq!(fixture.call(OWNER, &reply("你好")).await, Err(ErrorReason::NotAllowed));
+    assert_eq!(fixture.call(OWNER, &reply("你好")).await, Err(ErrorReason::ModelAnswerIncomplete));
     assert_eq!(fixture.stored(OWNER).await, []);
 
     fixture.server.say("Guten Tag", "stop");

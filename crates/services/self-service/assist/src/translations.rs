@@ -74,8 +74,8 @@ impl Assist {
         let prompt = model::translation_prompt(account, &language, text);
         let reply = self.client.chat(&prompt).await?;
         if reply.is_truncated {
-            let message = "the model did not finish the translation";
-            return Err(refusal(ErrorReason::NodeUnreachable, message));
+            let message = "the model did not finish the translation; shorten or change the text";
+            return Err(refusal(ErrorReason::ModelAnswerIncomplete, message));
         }
         Ok(text::links::mask_foreign(&reply.text, text))
     }

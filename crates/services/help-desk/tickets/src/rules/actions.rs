@@ -10,6 +10,7 @@ use ticket_records::check;
 use ticket_records::model::{self, Policy};
 
 use crate::edit::Edit;
+use crate::events::TicketEvent;
 use crate::messages::Comment;
 use crate::v1::{
     EntryKind, Macro, NotificationKind, RuleActions, RuleOutcome, TicketChanges, TicketSource,
@@ -83,7 +84,7 @@ impl Edit<'_> {
         let webhook_id = actions.webhook_id.as_str();
         if !webhook_id.is_empty() {
             if webhook_exists(self.policy, webhook_id) {
-                self.emit("rule.called", &[("webhook", webhook_id), ("name", name)]);
+                self.emit(TicketEvent::RuleCalled { webhook_id, rule_name: name });
                 outcomes.push(RuleOutcome::WebhookCalled);
             } else {
                 is_missing = true;

@@ -26,8 +26,8 @@ impl Service {
             return Ok(());
         };
         let trigger = |edit: &mut Edit| {
-            edit.triggers.push(job.trigger());
-            edit.disposition.clone_from(&job.text);
+            edit.occasion.add(job.trigger());
+            edit.occasion.set_disposition(&job.text);
             Ok(edit.is_first_attempt(job))
         };
         self.change_as(Actor::system(), &id, trigger).await
