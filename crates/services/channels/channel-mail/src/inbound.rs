@@ -36,6 +36,8 @@ pub fn read_mail(raw: &Bytes, own_address: &str) -> Option<Event> {
     let suspend = |cause: SuspensionCause, reason: &str| {
         Some(Event::Suspended(Suspended { cause, ..suspended(raw, &mail, own_address, reason) }))
     };
+
+    // A bounce reports on a mail that we sent, and is no request.
     let kind = classify::kind(&mail, &sender::claimed(&mail));
     if kind == Kind::Report {
         // A bounce needs no sender check, because it repeats a Message-ID that cannot be guessed.
@@ -48,9 +50,12 @@ pub fn read_mail(raw: &Bytes, own_address: &str) -> Option<Event> {
         let status = DeliveryStatus::Bounced(bounce);
         return Some(Event::Report(DeliveryReport { provider_id, status }));
     }
+
+    // Spam, forgeries and the like wait for a person.
     if let Some((cause, reason)) = suspension_cause(&mail, kind, own_address) {
         return suspend(cause, reason);
     }
+
     let content = content::read(&mail, is_reply(&mail));
     let has_image = content.html.contains("<img");
     match message(raw, &mail, content, own_address) {
@@ -74,8 +79,10 @@ pub fn release_mail(raw: &Bytes, own_address: &str) -> Option<InboundMessage> {
     if raw.len() != START_BYTES || raw.trim_ascii_end().ends_with(b"--") {
         return message(raw, &mail, content, own_address);
     }
+
+    // Only the start of the mail was fetched, so it has no original, and its last file may be cut.
     let ends_in_file = mail.leaves().last().is_some_and(|last| !content::is_body(last));
-    if let Some(file) = content.files.last_mut().filter(|_| ends_in_file) {
+    if ends_in_file && let Some(file) = content.files.last_mut() {
         file.name.push_str(".incomplete");
     }
     message(&Bytes::new(), &mail, content, own_address)
@@ -116,6 +123,7 @@ fn suspension_cause(
         None => mail.fields("Message-ID").any(|id| own_ids(id, domain(own_address)).count() > 0),
     };
     let verdict = checks::verdict(mail, "Authentication-Results", &sender::claimed(mail));
+
     if is_own {
         Some((SuspensionCause::Automatic, "a mail from this mailbox has come back to it"))
     } else if kind == Kind::Complaint {
@@ -157,13 +165,16 @@ pub(crate) fn message(
 ) -> Option<InboundMessage> {
     let headers = &mail.headers;
     let author = sender::author(mail, own_address)?;
+
     // Mail that one of our mailboxes sends to another does not answer its own ticket.
     let is_from_mailbox = mail.has(MAILBOX_HEADER);
     let named = ids(headers.references()).chain(ids(headers.in_reply_to()));
     let references = Vec::from_iter(named.filter(|id| !is_from_mailbox || !thread::is_anchor(id)));
     let subject = subject(mail);
     let is_empty = content.text.is_empty() && content.files.is_empty();
+
     let sent_s = headers.date().filter(|date| date.is_valid()).map(|date| date.to_timestamp());
+
     let claimed = sender::claimed(mail);
     let kind = classify::kind(mail, &claimed);
     let is_bulk = kind != Kind::Personal
@@ -173,6 +184,7 @@ pub(crate) fn message(
     let answers_ours = !reply_tokens.is_empty()
         || !content.ticket_references.is_empty()
         || thread::is_reply_subject(&subject);
+
     let mut reply_to = sender::reply_to(mail, &author.mailbox, own_address).into_iter();
     Some(InboundMessage {
         provider_id: fingerprint(mail),

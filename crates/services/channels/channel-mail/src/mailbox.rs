@@ -125,6 +125,7 @@ impl Mailbox {
     ) -> Result<Polled, ProviderError> {
         let stored = Cursor::parse(cursor).unwrap_or_default();
         let deadline = Instant::now() + WAIT;
+
         // Servers close old connections, for example when the access token expires. That is a
         // failure only if a new connection fails too.
         if let Some(session) = self.session.as_mut().filter(|session| session.is_intact()) {
@@ -139,11 +140,14 @@ impl Mailbox {
                 result => return result,
             }
         }
+
+        // Providers limit sign-ins, so a server that keeps ending sessions gets a pause.
         self.avoids_idle |= self.session.take().is_some_and(|old| old.idle == Support::Broken);
         if self.renewals_end.is_some_and(|end| end > deadline + RENEWAL_CREDIT) {
             sleep_until(deadline).await;
             return Ok(Polled { events: Vec::new(), cursor: cursor.to_owned() });
         }
+
         let session = self.session.insert(Session::open(account).await?);
         if self.avoids_idle {
             session.idle = Support::Missing;
@@ -166,6 +170,8 @@ impl Reader {
         deadline: Instant,
     ) -> Result<Polled, ProviderError> {
         let mut cursor = stored;
+
+        // A server that has renumbered its mail makes all of it a backlog.
         if cursor.validity != session.validity {
             cursor.validity = session.validity;
             cursor.uid = 0;
@@ -174,10 +180,14 @@ impl Reader {
                 cursor.skipped_uid = session.initial_uid;
             }
         }
+
+        // The caller passes a cursor only once its mail is stored, so only now is that marked as
+        // seen.
         if cursor.uid > cursor.skipped_uid && self.marked != (cursor.validity, cursor.uid) {
             session.mark_seen(cursor.skipped_uid, cursor.uid).await?;
             self.marked = (cursor.validity, cursor.uid);
         }
+
         let events = loop {
             let uids = unread(session, &mut cursor).await?;
             if !uids.is_empty() {
@@ -203,6 +213,7 @@ impl Reader {
         // One more byte shows whether a mail is complete.
         let mut small = session.contents(uids, SMALL_BYTES_MAX + 1).await?;
         small.retain(|_, raw| raw.len() <= SMALL_BYTES_MAX);
+
         let started = Instant::now();
         let mut events = Vec::new();
         let mut batch_bytes = 0;
@@ -228,6 +239,7 @@ impl Reader {
                 None if !session.has(uid).await? => {}
                 None => events.push(self.give_up_on(uid)?),
             }
+
             cursor.uid = uid;
             if batch_bytes >= BATCH_BYTES_MAX || started.elapsed() >= BATCH_TIME_MAX {
                 break;
@@ -423,6 +435,7 @@ async fn download(
         }
         return Ok(start.map(|start| (start, size)));
     }
+
     // Some servers only estimate the size. One more byte shows whether the mail is complete.
     let mut raw = session.contents(&[uid], bytes_max + 1).await?.remove(&uid);
     if raw.is_none() {
@@ -448,6 +461,7 @@ pub(crate) async fn parse(env: &Env, identity: &Identity, raw: Bytes, size_bytes
                 ..suspend_unparsed(&start, &address, too_large(bytes_max).summary())
             })
         };
+
         // Otherwise a bug in a parser would block the mailbox at this mail.
         catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| {
             Event::Suspended(Suspended {
@@ -458,6 +472,7 @@ pub(crate) async fn parse(env: &Env, identity: &Identity, raw: Bytes, size_bytes
             })
         })
     };
+
     let mut event = env.compute.run(job).await;
     if let Event::Message(message) = &mut event {
         identity.ignore_untrusted_pass(message);

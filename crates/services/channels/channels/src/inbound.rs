@@ -1,5 +1,8 @@
 //! Stores a provider's events: messages in their tickets' conversations, and the rest as records.
 //!
+//! A poll or a webhook hands its events to [`Service::accept_all`], and [`Service::accept`] names the
+//! steps of each message.
+//!
 //! A message or a file that is refused for now goes to `held`, so that it blocks nothing. One that
 //! will always be refused is suspended.
 //!
@@ -10,7 +13,6 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
 use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
 use proto_api::rpc::Rpc;
@@ -100,12 +102,14 @@ impl Service {
     ) -> Result<(), Refusal> {
         self.local(account).loops.lock().mark(&mut events, self.context.now_ms());
         let lanes = into_lanes(events, &self.settings(account).form_senders);
+
         let in_flight =
             if self.is_mailbox(account) { MAIL_LANES_IN_FLIGHT } else { LANES_IN_FLIGHT };
         let results = futures::stream::iter(lanes)
             .map(|lane| self.accept_lane(account, lane))
             .buffer_unordered(in_flight);
         let result: Result<(), Refusal> = results.collect::<Vec<_>>().await.into_iter().collect();
+
         self.note_inbound_result(account, &result);
         result
     }
@@ -144,6 +148,8 @@ impl Service {
             ControlFlow::Continue(event) => event,
             ControlFlow::Break(fate) => return Ok(fate),
         };
+
+        // Our own mail, and an answer to a notification, must never become a customer's request.
         match event {
             Event::Message(message) if self.is_own_mail(&message) => {
                 Box::pin(self.suspend_own_mail(account, &message)).await
@@ -151,7 +157,9 @@ impl Service {
             Event::Message(message) if answers_staff_mail(&message) => {
                 Box::pin(self.suspend_staff_answer(account, &message)).await
             }
-            Event::Message(message) => self.accept(account, &message, Screening::Required).await,
+            Event::Message(message) => {
+                Box::pin(self.accept(account, &message, Screening::Required)).await
+            }
             Event::Report(report) => {
                 self.store_report(account, &report).await?;
                 self.note_failed_report(account, &report.status);
@@ -162,54 +170,55 @@ impl Service {
         }
     }
 
-    /// Stores, holds or suspends a message.
+    /// Takes a message from its provider to its conversation, or else holds or suspends it.
+    ///
+    /// # Errors
+    /// Fails if it can be neither stored nor held, so that the provider delivers it again.
     pub(crate) async fn accept(
         &self,
         account: &str,
         message: &InboundMessage,
         screening: Screening,
     ) -> Result<Fate, Refusal> {
+        // 1. Mask the tokens that it quotes. A suspended mail needs them to find its ticket later.
         let original = message.mail.as_ref().map(|mail| mail.original.clone()).unwrap_or_default();
         let message = &self.masked(message).await;
-        match Box::pin(self.identify(account, message)).await {
-            Ok(mut incoming) => {
-                if let Screening::Waived { received_wall_ms } = screening {
-                    self.doubt_if_outdated(&mut incoming, received_wall_ms);
-                }
-                Box::pin(self.store_message(incoming, message, original, screening)).await
-            }
-            Err(refused) if is_undeliverable(&refused) => {
-                Box::pin(self.suspend_senderless(account, message, refused.message)).await
-            }
-            Err(refused) => Err(refused),
-        }
-    }
 
-    async fn store_message(
-        &self,
-        mut incoming: Incoming,
-        message: &InboundMessage,
-        original: Bytes,
-        screening: Screening,
-    ) -> Result<Fate, Refusal> {
-        let account = incoming.account.clone();
+        // 2. Find out who wrote it.
+        let mut incoming = match Box::pin(self.identify(account, message)).await {
+            Ok(incoming) => incoming,
+            Err(refused) if is_undeliverable(&refused) => {
+                return Box::pin(self.suspend_senderless(account, message, refused.message)).await;
+            }
+            Err(refused) => return Err(refused),
+        };
+        if let Screening::Waived { received_wall_ms } = screening {
+            self.doubt_if_outdated(&mut incoming, received_wall_ms);
+        }
+
+        // 3. Drop a redelivery, whether the first copy was delivered, held or screened out.
         let (is_seen, ahead) = futures::join!(self.is_seen(&incoming), self.first_held(&incoming));
         if is_seen?
-            || (ahead.is_some() && self.is_held(&incoming.id, &account).await?)
+            || (ahead.is_some() && self.is_held(&incoming.id, &incoming.account).await?)
             || (screening == Screening::Required && self.was_screened_out(&incoming).await)
         {
-            self.metrics.count_inbound(&account, "duplicate");
+            self.metrics.count_inbound(&incoming.account, "duplicate");
             return Ok(Fate::Duplicate);
         }
+
+        // 4. Record what it says about its sender. An opt-out counts even if it is suspended next.
         if incoming.mail.is_none() {
             self.record_consent(&incoming, message.consent).await?;
         }
         if incoming.is_automatic && !incoming.reply_address.is_empty() {
             self.record_new_address(&incoming).await?;
         }
-        // Without its ticket, the message is held with files that belong to its sender.
+
+        // 5. Find its ticket. If that fails, it is held below, with files that belong to its sender.
         let placed = self.place(&mut incoming).await;
         let is_request = !matches!(placed, Ok(Some(_)));
+
+        // 6. Suspend it if its sender is blocked, or has written too much.
         if screening == Screening::Required
             && let Some((cause, reason)) =
                 Box::pin(self.screen(&incoming, message, is_request)).await
@@ -217,34 +226,39 @@ impl Service {
             return Box::pin(self.suspend_screened(incoming, message, original, cause, reason))
                 .await;
         }
-        let reason = match (ahead, placed) {
-            (None, Ok(thread)) => {
-                match self.store_and_deliver(&mut incoming, message, thread.as_ref()).await? {
-                    Ok(fate) => {
-                        self.metrics.count_inbound(&account, "accepted");
-                        return Ok(fate);
-                    }
-                    Err(refused) if is_undeliverable(&refused) => {
-                        return self.suspend_incoming(&incoming, &refused.message).await;
-                    }
-                    Err(refused) => refused.message,
-                }
-            }
-            (Some(earlier), _) => {
+
+        // 7. It must not overtake an earlier message of its line that is held.
+        if let Some(earlier) = ahead {
+            self.store_files(&mut incoming, message).await?;
+            return self.hold_arrival(&incoming, &earlier.reason).await;
+        }
+
+        // 8. Store its files, and deliver it.
+        let delivered = match placed {
+            Ok(thread) => self.store_and_deliver(&mut incoming, message, thread.as_ref()).await?,
+            Err(refused) => {
                 self.store_files(&mut incoming, message).await?;
-                earlier.reason
-            }
-            (None, Err(refused)) => {
-                self.store_files(&mut incoming, message).await?;
-                if is_undeliverable(&refused) {
-                    return self.suspend_incoming(&incoming, &refused.message).await;
-                }
-                refused.message
+                Err(refused)
             }
         };
-        self.hold_message(&incoming, &reason).await?;
-        self.metrics.count_inbound(&account, "held");
-        Ok(Fate::Held { id: incoming.id })
+
+        // 9. Keep a refused message: for a person if waiting cannot help, and otherwise for a retry.
+        match delivered {
+            Ok(fate) => {
+                self.metrics.count_inbound(&incoming.account, "accepted");
+                Ok(fate)
+            }
+            Err(refused) if is_undeliverable(&refused) => {
+                self.suspend_incoming(&incoming, &refused.message).await
+            }
+            Err(refused) => self.hold_arrival(&incoming, &refused.message).await,
+        }
+    }
+
+    async fn hold_arrival(&self, incoming: &Incoming, reason: &str) -> Result<Fate, Refusal> {
+        self.hold_message(incoming, reason).await?;
+        self.metrics.count_inbound(&incoming.account, "held");
+        Ok(Fate::Held { id: incoming.id.clone() })
     }
 
     /// Stores a message's files, and delivers it. Returns the result of the delivery.
@@ -257,17 +271,20 @@ impl Service {
         message: &InboundMessage,
         thread: Option<&Thread>,
     ) -> Result<Result<Fate, Refusal>, Refusal> {
+        // Small bodies commit with the message, which saves a round trip between sites.
         let small =
             if incoming.is_automatic { None } else { self.name_small_bodies(incoming, message) };
         let Some(bodies) = small else {
             self.store_files(incoming, message).await?;
             return Ok(self.deliver(incoming, thread, &[]).await);
         };
+
         self.store_attachments(incoming, message).await?;
         let refused = match self.deliver(incoming, thread, &bodies).await {
             Ok(fate) => return Ok(Ok(fate)),
             Err(refused) => refused,
         };
+
         // The bodies of a mail that waits must not take the record store's room.
         self.store_bodies(incoming, message).await?;
         if refused.reason() == ErrorReason::Conflict {
@@ -314,37 +331,37 @@ impl Service {
         if is_deliverable && !Box::pin(self.claim_mail(incoming)).await? {
             return self.mark_seen(incoming, 0).await.map(|()| Fate::Duplicate);
         }
+
         let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
         let contact_ms = self.last_contact_ms(incoming, thread).await;
         let arrival = Arrival { incoming, thread, bodies, envelope, contact_ms };
+
+        // What asks for no answer goes straight to its ticket, so that no agent is interrupted.
         let asks_nothing = incoming.is_automatic
             || matches!(incoming.relation(), RelationKind::Deletion | RelationKind::Reaction);
-        let mut sent = None;
-        if let Some(open) = thread.filter(|thread| thread.is_conversation_open)
-            && !asks_nothing
-        {
-            let cell = Box::pin(self.send_into(&arrival, &open.conversation_id)).await?;
-            sent = cell.map(|cell| (cell, Some(open.conversation_id.clone())));
+        if asks_nothing && let Some(thread) = thread {
+            let tickets = self.context.links.tickets.get()?;
+            tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
+            self.mark_seen(incoming, 0).await?;
+            return Ok(Fate::Noted { ticket: thread.ticket_id.clone() });
         }
-        let (cell, conversation) = match (sent, thread) {
-            (Some(sent), _) => sent,
-            (None, Some(thread)) if asks_nothing => {
-                let tickets = self.context.links.tickets.get()?;
-                tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
-                self.mark_seen(incoming, 0).await?;
-                return Ok(Fate::Noted { ticket: thread.ticket_id.clone() });
+
+        // An automatic message opens no ticket.
+        if incoming.is_automatic {
+            if incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
+                return Err(not_allowed("the mail is automatic, and belongs to no ticket"));
             }
-            (None, None) if incoming.is_automatic => {
-                return if incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
-                    Err(not_allowed("the mail is automatic, and belongs to no ticket"))
-                } else {
-                    // A messenger's notice, such as of a new follower, was written by no one.
-                    self.mark_seen(incoming, 0).await.map(|()| Fate::Ignored)
-                };
-            }
-            (None, _) => Box::pin(self.open_with(&arrival)).await?,
-        };
-        if let Some(thread) = thread.filter(|thread| thread.cell != cell) {
+            // A messenger's notice, such as of a new follower, was written by no one.
+            return self.mark_seen(incoming, 0).await.map(|()| Fate::Ignored);
+        }
+
+        let (cell, conversation) = self.send_or_open(&arrival).await?;
+
+        // The records of the ticket's cell and of the sender's could not commit with a message that
+        // went to another cell.
+        if let Some(thread) = thread
+            && thread.cell != cell
+        {
             let mut writes = Transaction::default();
             self.record_sender_activity(&mut writes, &arrival, Some(thread));
             // The message is safe. Without this, held replies still leave at their next check.
@@ -354,6 +371,18 @@ impl Service {
             self.mark_seen(incoming, cell).await?;
         }
         Ok(Fate::Accepted { conversation, ticket: thread.map(|thread| thread.ticket_id.clone()) })
+    }
+
+    /// Sends a message into its ticket's open conversation, or else opens one. Returns the
+    /// conversation's cell, and its ID if that is known.
+    async fn send_or_open(&self, arrival: &Arrival<'_>) -> Result<(u32, Option<String>), Refusal> {
+        if let Some(thread) = arrival.thread
+            && thread.is_conversation_open
+            && let Some(cell) = Box::pin(self.send_into(arrival, &thread.conversation_id)).await?
+        {
+            return Ok((cell, Some(thread.conversation_id.clone())));
+        }
+        Box::pin(self.open_with(arrival)).await
     }
 
     /// Sends a message into a conversation. Returns its cell, or `None` if it has ended.
@@ -369,12 +398,14 @@ impl Service {
         };
         let (cell, id) = locate_conversation(id)?;
         let mut records = self.records_of(arrival, cell, Headroom::Upkeep).await?;
+
         let mut for_spool = None;
         if !self.is_authenticated(incoming) {
             records.put(&UnverifiedAccess::of_conversation(&self.context, &id));
             // The spool cannot hold that record. An `Open` marks the conversation as unverified too.
             for_spool = Some(self.open_request(incoming));
         }
+
         match self.submit(&request, for_spool.as_ref(), incoming, cell, records).await {
             Ok(_) => Ok(Some(cell)),
             Err(refused) if is_conversation_over(&refused) => Ok(None),
@@ -409,6 +440,8 @@ impl Service {
             request.display_name.clone_from(&incoming.sender_name);
             request.language.clone_from(&incoming.language);
         }
+
+        // A further conversation of a ticket starts with what the earlier one knew.
         if let Some(thread) = arrival.thread {
             request.thread.clone_from(&thread.key);
             request.skip_bot |= thread.skips_bot;
@@ -420,10 +453,13 @@ impl Service {
                 }
             }
         }
+
+        // A provider's odd language tag must not cost the customer their message.
         let mut request = normalize::open(request);
         if validate::name_or_empty("language", &request.language).is_err() {
             request.language.clear();
         }
+
         let records = self.records_of(arrival, cell, Headroom::Traffic).await?;
         let opened = self.submit(&request, None, incoming, cell, records).await?;
         Ok((cell, opened.map(|opened| opened.conversation_id)))
@@ -450,6 +486,7 @@ impl Service {
             Ok(response) => return Ok(response),
             Err(refused) => refused,
         };
+
         let is_stored = match refused.reason() {
             // A redelivery differs from the first one if a file could be downloaded only once.
             ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
@@ -479,12 +516,14 @@ impl Service {
             Ok(response) => return Ok(Some(response)),
             Err(refused) => refused,
         };
+
         if !is_leader_unavailable(&refused)
             || self.is_unverified_access(incoming)
             || self.connect(&incoming.account).await?.limits.polls
         {
             return Err(refused);
         }
+
         match for_spool {
             Some(open) => api.call_as_system(open).await.map(drop)?,
             None => api.call_as_system(request).await.map(drop)?,
@@ -503,13 +542,20 @@ impl Service {
         let incoming = arrival.incoming;
         let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
+
+        // The marker makes a redelivery conflict with this transaction.
         writes.create(&DedupMarker::new(incoming.id.clone(), wall_ms));
+
         for body in arrival.bodies {
             let files = self.context.links.files.get()?;
             files.add_small(&mut writes, cell, &incoming.owner(), body, "").await?;
         }
+
+        // The ticket gets its headers from the envelope, because a transcript has only text and files.
         let tickets = self.context.links.tickets.get()?;
         tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
+
+        // Later mail finds the ticket by this one's Message-ID and subject.
         for thread in mail_threads(incoming, arrival.thread, || self.own_addresses(), wall_ms) {
             writes.put(&thread);
         }
@@ -534,8 +580,11 @@ impl Service {
         if incoming.is_unproven_mail() || incoming.is_late_file {
             return;
         }
+
         writes.put(&self.contact_of(incoming, arrival.contact_ms));
-        if let Some(thread) = thread.filter(|_| incoming.is_from_customer()) {
+        if incoming.is_from_customer()
+            && let Some(thread) = thread
+        {
             let wall_ms = self.context.now_ms();
             writes.put(&LastInbound {
                 id: thread.ticket_id.clone(),

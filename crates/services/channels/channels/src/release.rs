@@ -95,7 +95,7 @@ impl Service {
         match Box::pin(searched).await? {
             ControlFlow::Continue(Event::Message(message)) => {
                 let screening = Screening::Waived { received_wall_ms: entry.received_wall_ms };
-                self.accept(&entry.account, &message, screening).await
+                Box::pin(self.accept(&entry.account, &message, screening)).await
             }
             ControlFlow::Continue(_) => Ok(Fate::Ignored),
             ControlFlow::Break(fate) => Ok(fate),

@@ -129,7 +129,7 @@ impl Service {
             && !crate::tokens::answers_staff_mail(message)
             && is_exempt(message)
         {
-            return self.accept(account, message, Screening::Required).await;
+            return Box::pin(self.accept(account, message, Screening::Required)).await;
         }
         self.suspend_data(Transaction::default(), account, data, cause, read.as_ref()).await
     }

@@ -125,6 +125,7 @@ impl Service {
             if connection.as_ref().is_ok_and(|connection| !connection.limits.polls) {
                 return;
             }
+
             let cell = self.home_cell(account).filter(|cell| self.led(*cell).is_some());
             if let (Ok(_), Some(cell)) = (connection, cell) {
                 let deposed = async {
@@ -152,19 +153,23 @@ impl Service {
     /// repeats messages that are already stored.
     async fn poll_as_leader(&self, account: &Account, cell: u32) -> Result<(), Refusal> {
         let mut stored = self.context.store.get::<PollCursor>(cell, &account.name).await?;
-        let current = stored.as_ref().map(|stored| &stored.value);
-        let current =
-            current.filter(|position| position.connected_wall_ms == account.connected_wall_ms);
-        let mut saved = current.cloned().unwrap_or_else(|| PollCursor {
-            cursor: account.start_cursor.clone(),
-            ..PollCursor::default()
-        });
+
+        // A cursor from before the account was last connected belongs to another mailbox.
+        let mut saved = match &stored {
+            Some(read) if read.value.connected_wall_ms == account.connected_wall_ms => {
+                read.value.clone()
+            }
+            _ => PollCursor { cursor: account.start_cursor.clone(), ..PollCursor::default() },
+        };
+
+        // A backup can have a cursor whose mail it lacks, so a restored cluster starts earlier.
         let era = self.context.store.era().number();
         if stored.as_ref().is_some_and(|stored| stored.revision < era)
             && let Some(earlier) = self.cursor_before_restore(account, cell).await?
         {
             saved.cursor = earlier;
         }
+
         let (cursor, mut reached) = watch::channel(saved.cursor.clone());
         let saving = async {
             while reached.changed().await.is_ok() {
@@ -182,12 +187,14 @@ impl Service {
                     let position = PollCursor { cursor: start.cursor.clone(), ..value.clone() };
                     writes.put(&PollCheckpoint { position: Some(position) });
                 }
+
                 let revision = self.commit(cell, writes).await?;
                 saved.clone_from(&value);
                 stored = Some(Stored { value, revision });
             }
             Ok(())
         };
+
         futures::try_join!(saving, self.advance(account, &cursor)).map(drop)
     }
 
@@ -208,6 +215,9 @@ impl Service {
             let current = cursor.borrow().clone();
             let started = Instant::now();
             let polled = self.call_provider(name, Action::Poll(current.clone()), attempt).await;
+
+            // An account whose probes pass looks healthy, so a failure of only its polls is shown
+            // separately.
             let is_reachable = self.is_reachable(name);
             unconfirmed = match &polled {
                 Err(error) if error.cause == Cause::Internal => unconfirmed,
@@ -218,9 +228,11 @@ impl Service {
             let failure =
                 polled.as_ref().err().filter(|error| is_blocked || concerns_only_polling(error));
             *self.local(name).poll_problem.lock() = failure.map(to_problem);
+
             let error = match polled {
                 Ok(next) => {
-                    (failures, attempt) = (0, 0);
+                    failures = 0;
+                    attempt = 0;
                     let next = String::from_utf8_lossy(&next).into_owned();
                     if next == current {
                         sleep_until(started + TICK).await;
@@ -231,13 +243,15 @@ impl Service {
                 }
                 Err(error) => error,
             };
+
             failures = failures.saturating_add(1);
             if !matches!(error.retry, Retry::After(_)) {
                 attempt = attempt.wrapping_add(1);
             }
             if failures.is_power_of_two() {
                 // The text can quote the provider, so only the account's health shows it.
-                let (outcome, status) = (failure_name(&error), error.code());
+                let outcome = failure_name(&error);
+                let status = error.code();
                 tracing::warn!(
                     account = name,
                     outcome,
@@ -246,6 +260,7 @@ impl Service {
                     "failed to poll a channel"
                 );
             }
+
             let interval = self.connect(name).await?.limits.probe_interval;
             let delay = poll_delay(&error, failures, is_reachable, interval);
             self.pause_polling(name, delay, is_reachable).await;
