@@ -71,6 +71,7 @@ pub fn compose_mail(
     let mail = &message.mail;
     let to =
         if mail.to.is_empty() { std::slice::from_ref(&message.recipient) } else { &mail.to[..] };
+
     let mut recipients = Vec::new();
     let to = add_recipients(&mut recipients, to, origin)?;
     let cc = add_recipients(&mut recipients, &mail.cc, origin)?;
@@ -91,6 +92,7 @@ pub fn compose_mail(
     if !cc.is_empty() {
         builder = builder.header(header::Cc::from(Mailboxes::from(cc)));
     }
+
     let built = builder.multipart(parts(bodies, &message.files)?);
     let built = built.map_err(|_| refused("the mail cannot be built"))?;
     Ok(Composed { message_id, recipients, bytes: built.formatted() })
@@ -129,7 +131,7 @@ fn display_name(origin: &Origin, message: &OutboundMessage) -> Option<String> {
         [author, company] if author.is_empty() || company.is_empty() => author + &company,
         [author, company] => format!("{author} ({company})"),
     };
-    Some(name).filter(|name| !name.is_empty())
+    (!name.is_empty()).then_some(name)
 }
 
 fn subject(origin: &Origin, message: &OutboundMessage, text: &str) -> String {
@@ -158,6 +160,7 @@ fn headers(origin: &Origin, message: &OutboundMessage) -> MessageBuilder {
     if !references.is_empty() {
         builder = builder.references(format!("<{}>", references.join("> <")));
     }
+
     let mut extra = vec![(MAILBOX_HEADER, origin.address.as_str())];
     if message.is_automatic {
         // Exchange obeys only the second header.
@@ -192,10 +195,13 @@ impl Bodies {
         };
         let written_bytes = text.len();
         let mut body = format!("<div dir=\"auto\">{body}</div>\n");
+
+        // The reference finds the ticket even if the customer's program drops our headers.
         if let Some(line) = thread::reference_line(&mail.ticket_reference) {
             text = format!("{text}\n\n{line}");
             body = format!("{body}<p style=\"color:#767676;font-size:11px\">{line}</p>\n");
         }
+
         if !mail.quoted_html.is_empty() {
             // Clients hide a quotation, so a forwarded mail must not be one.
             let quote = if thread::is_forward(&mail.subject) {
@@ -227,6 +233,7 @@ fn parts(bodies: Bodies, files: &[OutboundFile]) -> Result<MultiPart, ProviderEr
     };
     let (images, attached): (Vec<&OutboundFile>, Vec<&OutboundFile>) =
         files.iter().partition(is_shown);
+
     let html = SinglePart::html(bodies.html);
     let alternative = MultiPart::alternative().boundary(format!("a{boundary}"));
     let alternative = alternative.singlepart(SinglePart::plain(bodies.text));
@@ -241,6 +248,7 @@ fn parts(bodies: Bodies, files: &[OutboundFile]) -> Result<MultiPart, ProviderEr
         }
         alternative.multipart(related)
     };
+
     if attached.is_empty() {
         return Ok(body);
     }

@@ -269,6 +269,7 @@ impl Connection {
         };
         let greeting = connection.read().await?;
         connection.expect(greeting, 2, Phase::Greeting)?;
+
         let hello = format!("EHLO {}", account.identity.address.domain());
         let mut offer = connection.require(&hello, 2, Phase::Greeting).await?;
         if account.smtp.security == Security::StartTls {
@@ -318,6 +319,7 @@ impl Connection {
                 return Err(ProviderError::account(cause, Retry::Never, summary));
             }
         };
+
         let mut reply = self.command(&command).await?;
         for answer in answers {
             if reply.code == 334 {
@@ -350,10 +352,14 @@ impl Connection {
             let summary = format!("the SMTP server accepts no mail above {bytes_max} bytes");
             return Err(ProviderError::message(Cause::TooLarge, Retry::Never, summary));
         }
+
         self.name_sender(account, if is_ascii { "" } else { " SMTPUTF8" }).await?;
         self.progress = Progress::Named;
         let refused_copies = self.name_recipients(account, mail).await?;
         self.require("DATA", 3, Phase::Content).await?;
+
+        // From here until its reply, the server may have the mail, so a failure must not repeat it
+        // at once.
         self.progress = Progress::InDoubt;
         let reply = match self.wire.write(&as_data(&mail.bytes)).await {
             Ok(()) => unanswered.count(&mail.message_id, self.read()).await?,
@@ -393,6 +399,7 @@ impl Connection {
             recipients.push(address);
             last_refusal = Some(error);
         }
+
         Ok(last_refusal.map(|refusal| {
             let summary = format!("the SMTP server refused the copy to {}", recipients.join(", "));
             let error = ProviderError::message(Cause::Recipient, Retry::Never, summary);

@@ -1,8 +1,11 @@
 //! The outbox: the messages that other services have enqueued, sent in order for each thread.
 //!
-//! One run of the timer updates a ticket's route, handles the thread's messages, and schedules the
+//! One run of the job updates a ticket's route, handles the thread's messages, and schedules the
 //! next run. A message that waits keeps the later ones for the same account waiting. Only a template
 //! overtakes a reply that waits for the customer, because that is what templates are for.
+//!
+//! A reply's way: `Run::handle` picks its destination, `sending` commits its progress and chooses a
+//! node, and there `provider_send` hands it to the adapter.
 //!
 //! Invariant: a thread that has a waiting message has an `OutboxTask`. Every transaction that adds a message
 //! also makes the task due, and a run deletes it only if it has not changed.
@@ -82,6 +85,7 @@ impl Service {
             service_kit::Purpose::Announcement => Purpose::Announcement,
             service_kit::Purpose::Notice => Purpose::Notice,
         };
+
         let text = truncate(&message.text, TEXTS_BYTES_MAX);
         let files = message.files.iter().map(|file| FileReference {
             id: file.attachment.id.clone(),
@@ -99,6 +103,7 @@ impl Service {
             mail: Some(to_outgoing_mail(&message.mail, TEXTS_BYTES_MAX - text.len())),
             ..Outgoing::default()
         };
+
         let recipient = message.recipient.clone().unwrap_or_default();
         let not_before_wall_ms = message.not_before_ms;
         let credential = message.credential.as_ref();
@@ -186,6 +191,7 @@ impl Service {
         if self.can_send(cell, &own, purpose).await? {
             return Ok(Some(own));
         }
+
         let mut routes = self.verified_routes(customer).await?;
         routes.retain(|route| !route.is_widget);
         for route in &routes {
@@ -247,19 +253,27 @@ impl OutboxJob {
         service.check_room_for_progress(cell)?;
         // A node that has just started may not know the accounts yet.
         service.context.routing_config()?;
-        let next = OutboxTask {
-            thread: due.value.thread.clone(),
-            is_ticket: due.value.is_ticket,
-            ..OutboxTask::default()
+
+        // Both the deletion and the update below fail if the task has changed. There is then new work,
+        // and the job runs again.
+        let mut task_deletion = Transaction::default();
+        task_deletion.require_unchanged(&due).delete::<OutboxTask>(&due.value.thread);
+        let mut run = Run {
+            service,
+            cell,
+            decision: RouteDecision::default(),
+            waits: BTreeMap::new(),
+            next: OutboxTask {
+                thread: due.value.thread.clone(),
+                is_ticket: due.value.is_ticket,
+                ..OutboxTask::default()
+            },
+            task_deletion: Some(task_deletion),
         };
-        // If the record has changed, there is new work and the timer fires again.
-        let mut ending = Transaction::default();
-        ending.require_unchanged(&due).delete::<OutboxTask>(&due.value.thread);
-        let decision = RouteDecision::default();
-        let mut run =
-            Run { service, cell, decision, waits: BTreeMap::new(), next, ending: Some(ending) };
         run.execute().await?;
-        let Some(mut writes) = run.ending else {
+
+        // Normally the task has gone with the last message.
+        let Some(mut writes) = run.task_deletion else {
             return Ok(());
         };
         if run.next.due_wall_ms != 0 {
@@ -271,7 +285,7 @@ impl OutboxJob {
     }
 }
 
-/// One run of the timer for one thread.
+/// One run of the job for one thread.
 struct Run<'a> {
     service: &'a Service,
     cell: u32,
@@ -282,7 +296,7 @@ struct Run<'a> {
     /// The next run. It is due at 0 while none is needed.
     next: OutboxTask,
     /// The deletion of the task, until it has committed.
-    ending: Option<Transaction>,
+    task_deletion: Option<Transaction>,
 }
 
 impl Run<'_> {
@@ -294,6 +308,8 @@ impl Run<'_> {
         let scan =
             Scan { limit: PAGE_SIZE, ..Scan::prefix(Queued::KIND, Order::IndexKey, &prefix) };
         let mut page = store.scan::<Queued>(self.cell, scan.clone()).await?;
+
+        // A ticket whose channel is down may fail over, which can change its messages.
         if self.next.is_ticket {
             self.decision = Box::pin(service.update_route(self.cell, &thread, &page.items)).await?;
             if let Some(again_ms) = self.decision.again_ms {
@@ -305,23 +321,30 @@ impl Run<'_> {
                 page = store.scan(self.cell, scan.clone()).await?;
             }
         }
+
         loop {
             let count = page.items.len();
             for (index, stored) in page.items.into_iter().enumerate() {
                 // A former leader only finishes the message that it has begun.
                 service.led(self.cell).ok_or_else(|| not_leader(None))?;
+
+                // The last message deletes the task in its own transaction, which saves a commit.
                 let is_last = index + 1 == count && page.next_cursor.is_empty();
                 let mut sending = Sending::new(service, self.cell, stored);
                 if is_last && self.next.due_wall_ms == 0 {
-                    sending.last_writes.clone_from(&self.ending);
+                    sending.task_deletion.clone_from(&self.task_deletion);
                 }
+
                 let span = service.context.continue_trace_of(self.cell, &sending.message);
                 let flow = span.run(Box::pin(self.handle(&mut sending))).await?;
-                self.ending.take_if(|_| sending.has_ended_task);
+                if sending.has_deleted_task {
+                    self.task_deletion = None;
+                }
                 if flow.is_break() {
                     return Ok(());
                 }
             }
+
             if page.next_cursor.is_empty() {
                 return Ok(());
             }
@@ -346,10 +369,13 @@ impl Run<'_> {
             sending.give_up().await?;
             return Ok(ControlFlow::Continue(()));
         }
+
+        // A delayed message, such as one that can still be undone, keeps the later ones waiting.
         if !sending.message.is_due(now_ms) {
             self.wake_by(sending.message.not_before_wall_ms);
             return Ok(ControlFlow::Break(()));
         }
+
         let Some(route) = self.destination(&sending.message).await? else {
             let message = &sending.message;
             let delivery = if message.is_ticket && message.follows_route() {
@@ -364,11 +390,14 @@ impl Run<'_> {
             sending.finish(&delivery, "").await?;
             return Ok(ControlFlow::Continue(()));
         };
+
+        // Messages for one account keep their order, so this one shares an earlier one's wait.
         let earlier = self.waits.get(&route.account);
         let outcome = match earlier.and_then(|wait| wait.outcome_behind(&sending.message)) {
             Some(outcome) => outcome,
             None => sending.attempt(&route, &self.decision.guard).await?,
         };
+
         match outcome {
             Outcome::Ended(delivery) => sending.finish(&delivery, &route.account).await?,
             Outcome::Waits(wait) => {
@@ -376,6 +405,7 @@ impl Run<'_> {
                 self.wake_by(wait.until_ms);
                 // The date is in doubt if the time has passed.
                 self.wake_by(if now_ms < give_up_ms { give_up_ms } else { now_ms + MINUTE_MS });
+
                 if self.waits.is_empty() {
                     self.next.account.clone_from(&route.account);
                     self.next.is_pending = !wait.is_for_customer();
@@ -393,36 +423,44 @@ impl Run<'_> {
         let customer = message.customer();
         // A message waits for an account that was disconnected, as for one that is down.
         let external = |to: &Address| Route { is_widget: false, ..service.route_to(to) };
+
         if message.is_for_staff() {
             // An admin may have chosen another mailbox since the mail was enqueued.
             let mailbox = service.context.staff_mailbox(service);
             return Ok(mailbox.map(|account| external(&identity(&account, &customer.customer))));
         }
+
         if let Some(recipient) = message.fixed_recipient() {
             return Ok(Some(external(&recipient)));
         }
+
+        // A mail to an address that staff chose leaves from the customer's own mailbox, the
+        // ticket's present one, or else its queue's.
         if let Some(address) = message.chosen_address() {
-            let current = Some(routing.route().account).filter(|name| service.is_mailbox(name));
-            let mailbox = match current {
-                _ if service.is_mailbox(&customer.account) => Some(customer.account),
-                Some(current) => Some(current),
-                None => {
-                    let tickets = service.context.links.tickets.get()?;
-                    let queue = tickets.thread(&message.thread).await?.map(|thread| thread.queue);
-                    let mailbox =
-                        service.mailbox_for(&customer.account, &queue.unwrap_or_default());
-                    mailbox.account().map(str::to_owned)
-                }
+            let route_account = routing.route().account;
+            let mailbox = if service.is_mailbox(&customer.account) {
+                Some(customer.account)
+            } else if service.is_mailbox(&route_account) {
+                Some(route_account)
+            } else {
+                let tickets = service.context.links.tickets.get()?;
+                let queue = tickets.thread(&message.thread).await?.map(|thread| thread.queue);
+                let mailbox = service.mailbox_for(&customer.account, &queue.unwrap_or_default());
+                mailbox.account().map(str::to_owned)
             };
             return Ok(mailbox.map(|account| external(&identity(&account, address))));
         }
+
+        // Only a ticket has a route. Any other message takes what reaches the customer now.
         if !message.is_ticket {
             return service.reachable_route(self.cell, &customer, message.purpose()).await;
         }
+
         if customer != routing.owner() {
             // The ticket was merged into another customer's, whose route this message never takes.
             return Ok(message.is_external.then(|| external(&customer)));
         }
+
         // After a failover to a widget, replies wait until the customer appears there.
         Ok(routing.route.clone().filter(|route| !route.is_widget || routing.home.is_some()))
     }

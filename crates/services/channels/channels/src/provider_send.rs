@@ -78,11 +78,12 @@ impl Service {
         outgoing: Outgoing,
     ) -> Result<Accepted, ProviderError> {
         let result = self.local(account).recent_sends.result_of(&outgoing.key);
-        let customer = (!outgoing.is_test).then(|| outgoing.recipient.clone());
+        let is_test = outgoing.is_test;
+        let customer = outgoing.recipient.clone();
         let send = || self.send_in_turn(account, connection, outgoing);
         let accepted = result.get_or_try_init(send).await?.clone();
 
-        if let Some(customer) = customer.filter(|_| !accepted.recipient_alias.is_empty()) {
+        if !is_test && !accepted.recipient_alias.is_empty() {
             let recipient = self.context.respelled(account, &customer);
             let alias = self.context.respelled(account, &accepted.recipient_alias);
             Box::pin(self.note_recipient_alias(recipient, alias)).await;
@@ -103,6 +104,8 @@ impl Service {
         }
         let is_test = outgoing.is_test;
         let local = self.local(account);
+
+        // Wait for a turn. While the account is held, only one message at a time may test it.
         let mut limits = connection.limits.send_limits;
         self.check_hold(account, &outgoing)?;
         if self.latest_hold(account).is_some_and(|hold| hold.stops(outgoing.was_returned)) {
@@ -113,16 +116,18 @@ impl Service {
         let turn = turn.map_err(|delay| {
             ProviderError::message(Cause::Internal, Retry::After(delay), PACED_REASON)
         })?;
+
         // The messages ahead in the line may have been refused.
         let is_trial = self.check_hold(account, &outgoing)?;
         let message = self.load_message(account, outgoing).await.map_err(from_refusal)?;
+
         let _in_flight = self.context.sends.begin().ok_or_else(shutting_down)?;
         let send = async { connection.adapter.send(&message).await.map_err(mask_error) };
         let send = self.observe(Call::Send(&message), account, connection, send);
         match local.monitor.watch_send(connection.signs_in(), send).await {
             Ok(accepted) => {
                 turn.succeed();
-                if let Some(hold) = self.latest_hold(account).filter(|_| is_trial) {
+                if is_trial && let Some(hold) = self.latest_hold(account) {
                     self.end_hold(hold);
                 }
                 Ok(accepted)
@@ -175,6 +180,7 @@ impl Service {
         } else if !error.is_account_refusal() {
             return error;
         }
+
         let is_repeated =
             self.local(account).unrecorded_hold.note_refused(key, connection.revision);
         if is_repeated && self.latest_hold(account).is_none() {
@@ -184,6 +190,7 @@ impl Service {
             error.retry = Retry::After(asked_delay(&error).max(REFUSED.delay(u32::MAX)));
             return error;
         }
+
         let hold = self.hold_account(account, connection.revision, &error, Evidence::Response);
         hold.to_error(self.context.now_ms())
     }

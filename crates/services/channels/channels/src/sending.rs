@@ -89,9 +89,9 @@ pub(crate) struct Sending<'a> {
     writes: Transaction,
     /// The deletion of the thread's `OutboxTask`, if this is its last message. It commits with the
     /// message's removal unless it conflicts.
-    pub(crate) last_writes: Option<Transaction>,
-    /// True once `last_writes` has committed.
-    pub(crate) has_ended_task: bool,
+    pub(crate) task_deletion: Option<Transaction>,
+    /// True once `task_deletion` has committed.
+    pub(crate) has_deleted_task: bool,
     /// Keeps this node running until the result of a send has committed.
     in_flight: Option<SendGuard>,
 }
@@ -106,8 +106,8 @@ impl<'a> Sending<'a> {
             stored,
             message,
             writes,
-            last_writes: None,
-            has_ended_task: false,
+            task_deletion: None,
+            has_deleted_task: false,
             in_flight: None,
         }
     }
@@ -140,19 +140,25 @@ impl<'a> Sending<'a> {
         let now_ms = self.now_ms();
         let was_returned = self.message.returns > 0;
         let hold = self.service.recorded_hold(account).filter(|hold| hold.stops(was_returned));
-        let Some(hold) = hold.filter(|_| self.service.is_reachable(account)) else {
-            let reason = || format!("the channel account {account} is down or disabled");
-            let is_down = !self.service.is_usable(account);
-            return is_down.then(|| self.wait_for(WaitReason::Channel, reason()));
+        let hold = match hold {
+            Some(hold) if self.service.is_reachable(account) => hold,
+            _ if self.service.is_usable(account) => return None,
+            _ => {
+                let reason = format!("the channel account {account} is down or disabled");
+                return Some(self.wait_for(WaitReason::Channel, reason));
+            }
         };
+
         // A late acknowledgment helps no one, and would use the quota that replies need.
         if self.message.purpose() == Purpose::Notice && self.due_since_ms() + HOUR_MS <= now_ms {
             return Some(Outcome::Ended(self.message.unsent("it could not be sent in time")));
         }
+
         let trial_ms = hold.trial_ms(self.message.attempts);
         if (1..=DAY_MS).contains(&trial_ms.saturating_sub(now_ms)) {
             return Some(self.wait_for_trial(hold.reason(), trial_ms));
         }
+
         // A report finds only a ticket's message, so another one would be lost as a trial.
         let leaves_trial = hold.is_reported
             && !self.message.is_entry()
@@ -176,11 +182,13 @@ impl<'a> Sending<'a> {
             writes.require_unchanged(&self.stored).delete::<Queued>(&self.message.id());
         }
         writes.use_reserve();
-        if let Some(last_writes) = self.last_writes.take() {
+
+        // After a conflict, the thread has new work, so its task stays.
+        if let Some(task_deletion) = self.task_deletion.take() {
             let mut combined = writes.clone();
-            combined.append(last_writes);
+            combined.append(task_deletion);
             if self.service.context.store.commit(self.cell, combined).await?.is_some() {
-                self.has_ended_task = true;
+                self.has_deleted_task = true;
                 return Ok(());
             }
         }
@@ -229,6 +237,7 @@ impl<'a> Sending<'a> {
         if matches!(delivery, Delivery::Failed(_)) && self.message.is_entry() {
             self.writes.event(failure_event(&self.message.thread, self.message.sequence, account));
         }
+
         // A bounce revokes a link, so a message that has one is not sent again.
         let is_returnable = self.message.is_entry() && self.message.credential_reference.is_empty();
         if *delivery == Delivery::Sent && is_returnable {
@@ -260,6 +269,7 @@ impl<'a> Sending<'a> {
         if is_shown && mutant!(OutboxForgetsHeld) {
             return self.remove().await;
         }
+
         if is_shown && self.message.held_reason != wait.reason {
             if self.message.held_reason.is_empty() {
                 self.note(account, "held");
@@ -267,6 +277,7 @@ impl<'a> Sending<'a> {
             self.message.held_reason.clone_from(&wait.reason);
             self.report(&Delivery::Held(wait.reason.clone()));
         }
+
         if self.message == self.stored.value && self.writes.is_empty() {
             return Ok(());
         }
@@ -290,6 +301,8 @@ impl<'a> Sending<'a> {
         if self.is_to_own_mailbox(route) {
             return Ok(Outcome::Ended(self.message.unsent("the recipient is your own mailbox")));
         }
+
+        // On another route, the message starts over.
         let route_id = identity_id(&route.identity());
         if self.message.route_id != route_id {
             self.message.route_id = route_id;
@@ -299,11 +312,13 @@ impl<'a> Sending<'a> {
             self.message.outages = 0;
             self.message.retry_wall_ms = 0;
         }
+
         // No wait is longer than an hour, unless the clock has stepped back.
         let wait_ms = self.message.retry_wall_ms.saturating_sub(self.now_ms());
         if (1..=HOUR_MS).contains(&wait_ms) {
             return Ok(self.wait_for(WaitReason::Retry, self.message.error.clone()));
         }
+
         self.send_parts(route, guard).await
     }
 
@@ -314,15 +329,20 @@ impl<'a> Sending<'a> {
             return Ok(Outcome::Ended(self.message.unsent("the message is empty")));
         }
         let started = self.service.started_thread(&self.message).await?;
+
+        // An earlier attempt may have sent some of the parts.
         let mut unsent = Vec::from_iter(parts.into_iter().enumerate());
         unsent.retain(|(index, _)| self.message.sent_ids.get(*index).is_none_or(String::is_empty));
         let count = unsent.len();
         for (position, (index, part)) in unsent.into_iter().enumerate() {
+            // The quota must cover all parts before the first leaves, or the customer would get
+            // half a message.
             let needed = if position == 0 { count } else { 1 };
             let was_started = self.message.is_started;
             if let Err(restriction) = self.admit(&mut allowance, needed, guard) {
                 return self.handle_restriction(restriction, route, allowance).await;
             }
+
             match self.call(route, part, &index.to_string()).await? {
                 Ok(accepted) => self.record_sent(route, index, accepted, &mut allowance),
                 Err(error) => {
@@ -334,6 +354,7 @@ impl<'a> Sending<'a> {
                 }
             }
         }
+
         if let Some(thread) = &started {
             self.writes.put(thread);
         }
@@ -362,9 +383,11 @@ impl<'a> Sending<'a> {
             whole.is_automatic = true;
             whole.is_for_staff = true;
         }
+
         if !self.service.is_mailbox(&route.account) {
             return rules::split(whole, &allowance.limits);
         }
+
         let mail = whole.mail.get_or_insert_default();
         // The alias may have been removed, or belong to the mailbox before a failover.
         if !self.service.settings(&route.account).aliases.contains(&mail.alias) {
@@ -436,21 +459,25 @@ impl<'a> Sending<'a> {
             // If the node is shutting down, the next leader sends the message.
             self.in_flight = Some(service.context.sends.begin().ok_or_else(|| not_leader(None))?);
         }
+
         let unanswered_node = self.message.sending_node.clone();
         let sender = self.record_sender(&route.account).await?;
         // The outcome must commit even under another leader, or that one would send the part again.
         service.context.store.end_leader_reads().await?;
+
         part.was_returned = self.message.returns > 0;
         part.key = self.idempotency_key(name);
         let answer = match sender {
             Ok(node) => service.send_from(&node, &route.account, part).await,
             Err(error) => Err(CallError::Failed(error)),
         };
+
         // A node whose answer is missing is asked once more, because it may have sent the part.
         let was_retry = unanswered_node == self.message.sending_node && self.message.attempts > 0;
         if was_retry || !matches!(answer, Err(CallError::Unanswered(_))) {
             self.message.sending_node.clear();
         }
+
         let answer = answer.map_err(ProviderError::from);
         OutboundLine { account: &route.account, queued: Some(&self.message) }.log_answer(&answer);
         Ok(answer.inspect(|_| service.metrics.count_outbound(&route.account, "sent")))
@@ -507,6 +534,7 @@ impl<'a> Sending<'a> {
         if let Some(mail) = StaffMail::of(&self.message) {
             self.writes.overwrite(&StaffMail { sent_id: sent_id.clone(), ..mail });
         }
+
         if let Some(bounce) = accepted.refused_copies {
             let status = DeliveryStatus::Bounced(bounce);
             let report = DeliveryReport { provider_id: accepted.provider_id, status };
@@ -514,6 +542,7 @@ impl<'a> Sending<'a> {
             let report = self.service.to_report(&route.account, &report);
             self.writes.put(&Report { passing_failure: None, ..report });
         }
+
         let sent_ids = &mut self.message.sent_ids;
         sent_ids.resize(sent_ids.len().max(index + 1), String::new());
         sent_ids[index] = sent_id;
@@ -531,6 +560,7 @@ impl<'a> Sending<'a> {
             self.message.outages =
                 if is_unreached { self.message.outages.saturating_add(1) } else { 0 };
         }
+
         let delay_ms = match error.retry {
             _ if error.is_final() => {
                 return Outcome::Ended(self.message.unsent(failure_reason(error)));
@@ -550,12 +580,14 @@ impl<'a> Sending<'a> {
                 millis(RETRY.delay(self.message.attempts))
             }
         };
+
         if error.is_throttling() {
             PACED_REASON.clone_into(&mut reason);
         }
         if mutant!(OutboxSkipsAfterFailure) {
             return Outcome::Ended(Delivery::Sent);
         }
+
         self.service.metrics.count_outbound(&route.account, "retrying");
         self.message.retry_wall_ms = self.now_ms() + delay_ms;
         self.message.error.clone_from(&reason);
@@ -577,6 +609,7 @@ impl<'a> Sending<'a> {
         let Some(template) = self.reopening_template(route, &allowance) else {
             return Ok(self.wait_for(WaitReason::Customer, reason.to_owned()));
         };
+
         if allowance.needs_reopening(self.message.queued_wall_ms, self.now_ms()) {
             let name = format!("reopening {}", allowance.usage.reopened_wall_ms);
             let outgoing = self.to_reopening(&template, route, &allowance).await;
@@ -593,6 +626,7 @@ impl<'a> Sending<'a> {
             allowance.note_reopening(error, self.now_ms());
             self.writes.overwrite(&allowance.usage);
         }
+
         let reason = match allowance.usage.reopening_error.as_str() {
             "" => format!("{reason}; a template has asked them to"),
             error => format!("{reason}; the template that asks them to was refused: {error}"),
