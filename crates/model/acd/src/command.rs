@@ -29,8 +29,6 @@ use crate::purge::Purge;
 mod asynchronous;
 mod cross_cell;
 mod migration;
-mod pick;
-mod supervisor;
 mod ticket;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
@@ -38,8 +36,6 @@ pub use cross_cell::{
     MatchLocally, ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve,
 };
 pub use migration::{CUSTOMERS_MAX, CustomerThread, GiveAgents, TakeRegion};
-pub use pick::Pick;
-pub use supervisor::{Assign, Requeue};
 pub use ticket::{Answer, Route};
 
 /// One entry in a cell's log.
@@ -591,6 +587,24 @@ pub struct Accept {
     pub owner_epoch: OwnerEpoch,
 }
 
+/// The command that gives a conversation to the agent who asks for it.
+///
+/// The result is `CommandResult::Owned`, or `CommandResult::Nothing` if the agent's own cell must
+/// first reserve their capacity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pick {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The ID of the agent.
+    pub agent: AgentId,
+    /// The agent's session, or `None` for their current one.
+    pub session: Option<Session>,
+    /// The agent's cell, if the agent is remote. That cell has checked their session and skills.
+    pub cell: Option<CellId>,
+}
+
 /// The command that declines an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decline {
@@ -867,6 +881,34 @@ pub struct Transfer {
     pub target: TransferTarget,
     /// An internal note for the receiving agent.
     pub note: Option<Body>,
+}
+
+/// The command that takes a conversation from its agent and returns it to its queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requeue {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who requeues the conversation.
+    pub supervisor: StaffId,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
+}
+
+/// The command that directs a waiting conversation to a specific agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assign {
+    /// The ID of the conversation.
+    pub conversation: ConversationId,
+    /// The idempotency key of the request.
+    pub request_id: RequestId,
+    /// The supervisor who assigns the conversation.
+    pub supervisor: StaffId,
+    /// The agent to assign the conversation to.
+    pub to: AgentTarget,
+    /// The reason to record, at most 1 KiB.
+    pub reason: String,
 }
 
 /// An agent's team, pool and skills, where they differ from the routing configuration. Languages,

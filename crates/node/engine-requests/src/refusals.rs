@@ -41,73 +41,25 @@ pub fn action_error(error: &CellActionError) -> Refusal {
 }
 
 /// Converts an ACD refusal into the refusal that the client receives.
+#[allow(clippy::too_many_lines, reason = "one match, so that a new variant cannot be forgotten")]
 pub fn acd_refusal(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
-    let about = |reason, id: &dyn std::fmt::Display| build(reason).with("conversation", id);
+    let retry = |reason, after_ms: &u64| build(reason).retry((*after_ms).max(1));
+
     match refused {
+        // The conversation.
         Domain::ConversationNotFound { conversation } => conversation_not_found(*conversation),
-        Domain::ConversationClosed { conversation: id } => about(R::ConversationClosed, id),
+        Domain::ConversationClosed { conversation } => {
+            build(R::ConversationClosed).with("conversation", conversation)
+        }
         Domain::WrongState { conversation, state } => {
-            about(R::WrongState, conversation).with("state", state)
-        }
-        Domain::MessageEmpty
-        | Domain::MessageTooLarge { .. }
-        | Domain::ScoreOutOfRange { .. }
-        | Domain::TeamOrSkillNotFound { .. }
-        | Domain::ConversationFull { .. }
-        | Domain::FieldTooLong { .. } => content_refusal(refused),
-        Domain::QueueNotFound { .. }
-        | Domain::QueuePaused { .. }
-        | Domain::QueueAlreadyPaused { .. }
-        | Domain::QueueClosed { .. }
-        | Domain::QueueNotPaused { .. }
-        | Domain::QueueFull { .. } => queue(refused),
-        Domain::AccountNotFound { account } => build(R::AccountNotFound).with("account", account),
-        Domain::AgentNotFound { .. }
-        | Domain::AgentNotLoggedIn { .. }
-        | Domain::AgentNotReady { .. }
-        | Domain::AgentUnreachable { .. }
-        | Domain::AgentAtCapacity { .. }
-        | Domain::AgentNotSkilled { .. }
-        | Domain::AgentOutsideResidency { .. }
-        | Domain::ContractFull { .. } => agent(refused),
-        Domain::StaleSession { .. } | Domain::StaleOwnerEpoch { .. } | Domain::NotOwner { .. } => {
-            fencing_refusal(refused)
-        }
-        Domain::OfferNotFound { .. } | Domain::OfferEnded { .. } | Domain::OfferNotYours { .. } => {
-            offer(refused)
-        }
-        Domain::RequestIdReused { request_id } => {
-            build(R::RequestIdReused).with("requestId", request_id)
-        }
-        Domain::CursorFromTheFuture { given, last } => {
-            build(R::CursorOutOfRange).with("cursor", given).with("lastSequence", last)
+            build(R::WrongState).with("conversation", conversation).with("state", state)
         }
         Domain::WrapUpNotOver { conversation, remaining_ms } => build(R::WrapUpTooEarly)
             .with("conversation", conversation)
             .with("remainingMs", remaining_ms),
-        Domain::NotAllowed { actor, action } => {
-            not_allowed(refused).with("actor", actor).with("action", action)
-        }
-        Domain::TooManyRequests { .. }
-        | Domain::MachineDefect { .. }
-        | Domain::RoutingConfigBehind { .. }
-        | Domain::WrongCell { .. }
-        | Domain::CellFull { .. }
-        | Domain::ArchiveBehind { .. }
-        | Domain::JustArchived { .. }
-        | Domain::TooManyRemoteRequests { .. }
-        | Domain::LeaseTooEarly { .. } => transient_refusal(refused),
-        Domain::Txn(error) => txn_refusal(error),
-        // Only the leader proposes this command, so no client sees this refusal.
-        Domain::ArchiveMismatch { .. } => build(R::Internal),
-    }
-}
 
-/// Maps refusals caused by invalid request content.
-fn content_refusal(refused: &Domain) -> Refusal {
-    let build = |reason| refusal(reason, refused.to_string());
-    match refused {
+        // The request and its content.
         Domain::MessageEmpty => build(R::MessageEmpty),
         Domain::MessageTooLarge { bytes, limit } => {
             build(R::MessageTooLarge).with("bytes", bytes).with("limitBytes", limit)
@@ -125,20 +77,20 @@ fn content_refusal(refused: &Domain) -> Refusal {
         Domain::FieldTooLong { field, limit } => {
             build(R::FieldInvalid).with("field", field).with("limit", limit)
         }
-        _ => build(R::Internal),
-    }
-}
+        Domain::AccountNotFound { account } => build(R::AccountNotFound).with("account", account),
+        Domain::RequestIdReused { request_id } => {
+            build(R::RequestIdReused).with("requestId", request_id)
+        }
+        Domain::CursorFromTheFuture { given, last } => {
+            build(R::CursorOutOfRange).with("cursor", given).with("lastSequence", last)
+        }
+        Domain::NotAllowed { actor, action } => {
+            let message = format!("{refused}; the request had no effect and should not be retried");
+            refusal(R::NotAllowed, message).with("actor", actor).with("action", action)
+        }
+        Domain::Txn(error) => txn_refusal(error),
 
-/// Maps the refusal of an action that a business rule forbids.
-fn not_allowed(refused: &Domain) -> Refusal {
-    let hint = "the request had no effect and should not be retried";
-    refusal(R::NotAllowed, format!("{refused}; {hint}"))
-}
-
-/// Maps refusals related to a queue. `customerText` is the message to show to the customer.
-fn queue(refused: &Domain) -> Refusal {
-    let build = |reason| refusal(reason, refused.to_string());
-    match refused {
+        // The queue. `customerText` is the message to show to the customer.
         Domain::QueuePaused { queue, text, by_config } => build(R::QueuePaused)
             .with("queue", queue)
             .with(CUSTOMER_TEXT_KEY, text)
@@ -173,14 +125,8 @@ fn queue(refused: &Domain) -> Refusal {
             .with(CUSTOMER_TEXT_KEY, text)
             .retry((*retry_after_ms).max(1)),
         Domain::QueueNotFound { queue } => build(R::QueueNotFound).with("queue", queue),
-        _ => build(R::Internal),
-    }
-}
 
-/// Maps refusals related to an agent.
-fn agent(refused: &Domain) -> Refusal {
-    let build = |reason| refusal(reason, refused.to_string());
-    match refused {
+        // The agent.
         Domain::AgentNotFound { agent } => build(R::AgentNotFound).with("agent", agent),
         Domain::AgentNotLoggedIn { agent } => build(R::AgentNotLoggedIn).with("agent", agent),
         Domain::AgentNotReady { agent } => build(R::AgentNotReady).with("agent", agent),
@@ -198,15 +144,8 @@ fn agent(refused: &Domain) -> Refusal {
         Domain::ContractFull { agent, site, limit } => {
             build(R::AgentAtCapacity).with("agent", agent).with("site", site).with("limit", limit)
         }
-        _ => build(R::Internal),
-    }
-}
 
-/// Maps refusals of an agent who acts on outdated ownership: an old login session, an old owner
-/// epoch (the conversation's fencing token), or a conversation that is not assigned to them.
-fn fencing_refusal(refused: &Domain) -> Refusal {
-    let build = |reason| refusal(reason, refused.to_string());
-    match refused {
+        // Outdated ownership: an old session, an old owner epoch, or another agent's conversation.
         Domain::StaleSession { agent, session, current } => build(R::StaleSession)
             .with("agent", agent)
             .with("session", session)
@@ -227,14 +166,8 @@ fn fencing_refusal(refused: &Domain) -> Refusal {
                 owner.as_ref(),
             )
         }
-        _ => build(R::Internal),
-    }
-}
 
-/// Maps refusals related to an offer.
-fn offer(refused: &Domain) -> Refusal {
-    let build = |reason| refusal(reason, refused.to_string());
-    match refused {
+        // The offer.
         Domain::OfferNotFound { offer } => offer_not_found(*offer),
         Domain::OfferEnded { offer, outcome, by, late_ms } => with_optional(
             build(R::OfferEnded)
@@ -247,43 +180,38 @@ fn offer(refused: &Domain) -> Refusal {
         Domain::OfferNotYours { offer, agent } => {
             build(R::OfferAgentMismatch).with("offer", offer).with("agent", agent)
         }
-        _ => build(R::Internal),
-    }
-}
 
-/// Maps transient refusals. Each carries a retry hint, so the client retries with the same request
-/// ID.
-fn transient_refusal(refused: &Domain) -> Refusal {
-    let build = |reason, after_ms: u64| refusal(reason, refused.to_string()).retry(after_ms.max(1));
-    match refused {
-        Domain::TooManyRequests { retry_after_ms } => build(R::RateLimited, *retry_after_ms),
+        // Transient refusals. Their hint makes the client retry with the same request ID.
+        Domain::TooManyRequests { retry_after_ms } => retry(R::RateLimited, retry_after_ms),
         Domain::MachineDefect { conversation, index, retry_after_ms } => with_optional(
-            build(R::StateMachineFault, *retry_after_ms).with("logIndex", index),
+            retry(R::StateMachineFault, retry_after_ms).with("logIndex", index),
             "conversation",
             conversation.as_ref(),
         ),
         Domain::RoutingConfigBehind { version, retry_after_ms } => {
-            build(R::RoutingConfigBehind, *retry_after_ms).with("version", version)
+            retry(R::RoutingConfigBehind, retry_after_ms).with("version", version)
         }
-        Domain::WrongCell { retry_after_ms } => build(R::MigrationInProgress, *retry_after_ms),
+        Domain::WrongCell { retry_after_ms } => retry(R::MigrationInProgress, retry_after_ms),
         Domain::CellFull { limit, retry_after_ms } => {
-            build(R::CellFull, *retry_after_ms).with("limit", limit)
+            retry(R::CellFull, retry_after_ms).with("limit", limit)
         }
         Domain::ArchiveBehind { waiting, bytes, retry_after_ms } => {
-            build(R::ArchiveBacklogFull, *retry_after_ms)
+            retry(R::ArchiveBacklogFull, retry_after_ms)
                 .with("waiting", waiting)
                 .with("bytes", bytes)
         }
         // The conversation was archived while the action was in flight. A retry finds it in the
         // archive.
         Domain::JustArchived { conversation, retry_after_ms } => {
-            build(R::ArchiveUnreachable, *retry_after_ms).with("conversation", conversation)
+            retry(R::ArchiveUnreachable, retry_after_ms).with("conversation", conversation)
         }
-        Domain::LeaseTooEarly { retry_after_ms } => build(R::ResourceExhausted, *retry_after_ms),
+        Domain::LeaseTooEarly { retry_after_ms } => retry(R::ResourceExhausted, retry_after_ms),
         Domain::TooManyRemoteRequests { cell, retry_after_ms } => {
-            build(R::ResourceExhausted, *retry_after_ms).with("cell", cell)
+            retry(R::ResourceExhausted, retry_after_ms).with("cell", cell)
         }
-        _ => build(R::Internal, 0),
+
+        // Only the leader proposes this command, so no client sees this refusal.
+        Domain::ArchiveMismatch { .. } => build(R::Internal),
     }
 }
 

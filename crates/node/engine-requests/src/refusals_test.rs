@@ -27,24 +27,13 @@ type Case = (Domain, ErrorReason, &'static [&'static str]);
 
 /// Returns one instance of each ACD refusal with its expected reason and metadata keys.
 /// `case_index` fails to compile if a variant is missing.
+#[allow(clippy::too_many_lines, reason = "a table")]
 fn every_refusal() -> Vec<Case> {
-    let parts = [
-        first_cases(),
-        second_cases(),
-        third_cases(),
-        fourth_cases(),
-        fifth_cases(),
-        sixth_cases(),
-        seventh_cases(),
-    ];
-    parts.into_iter().flatten().collect()
-}
-
-fn first_cases() -> Vec<Case> {
     use ErrorReason as R;
-    let queue = billing();
+
     let conversation = conversation();
-    let text = String::from("come later");
+    let offer = offer_id();
+    let retry_after_ms = 500;
     vec![
         (Domain::ConversationNotFound { conversation }, R::ConversationNotFound, &["conversation"]),
         (Domain::ConversationClosed { conversation }, R::ConversationClosed, &["conversation"]),
@@ -60,53 +49,34 @@ fn first_cases() -> Vec<Case> {
             &["bytes", "limitBytes"],
         ),
         (Domain::ScoreOutOfRange { score: 6 }, R::ScoreOutOfRange, &["score"]),
-        (Domain::QueueNotFound { queue: queue.clone() }, R::QueueNotFound, &["queue"]),
+        (Domain::QueueNotFound { queue: billing() }, R::QueueNotFound, &["queue"]),
         (
-            Domain::QueuePaused { queue: queue.clone(), text: text.clone(), by_config: true },
+            Domain::QueuePaused { queue: billing(), text: "later".into(), by_config: true },
             R::QueuePaused,
             &["byRoutingConfig", "customerText", "queue"],
         ),
-    ]
-}
-
-fn second_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    let agent = ana();
-    let queue = billing();
-    let text = String::from("come later");
-    let retry_after_ms = 500;
-    vec![
         (
-            Domain::QueueFull { queue: queue.clone(), limit: 5, text, retry_after_ms },
+            Domain::QueueFull { queue: billing(), limit: 5, text: "later".into(), retry_after_ms },
             R::QueueFull,
             &["customerText", "limit", "queue"],
         ),
         (Domain::AccountNotFound { account: "web".into() }, R::AccountNotFound, &["account"]),
-        (Domain::AgentNotFound { agent: agent.clone() }, R::AgentNotFound, &["agent"]),
-        (Domain::AgentNotLoggedIn { agent: agent.clone() }, R::AgentNotLoggedIn, &["agent"]),
-        (Domain::AgentNotReady { agent: agent.clone() }, R::AgentNotReady, &["agent"]),
-        (Domain::AgentUnreachable { agent: agent.clone() }, R::AgentUnreachable, &["agent"]),
-    ]
-}
-
-fn third_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    let agent = ana();
-    let queue = billing();
-    let offer = offer_id();
-    vec![
+        (Domain::AgentNotFound { agent: ana() }, R::AgentNotFound, &["agent"]),
+        (Domain::AgentNotLoggedIn { agent: ana() }, R::AgentNotLoggedIn, &["agent"]),
+        (Domain::AgentNotReady { agent: ana() }, R::AgentNotReady, &["agent"]),
+        (Domain::AgentUnreachable { agent: ana() }, R::AgentUnreachable, &["agent"]),
         (
-            Domain::AgentAtCapacity { agent: agent.clone(), free: 0, needed: 25 },
+            Domain::AgentAtCapacity { agent: ana(), free: 0, needed: 25 },
             R::AgentAtCapacity,
             &["agent", "free", "needed"],
         ),
         (
-            Domain::AgentNotSkilled { agent: agent.clone(), queue },
+            Domain::AgentNotSkilled { agent: ana(), queue: billing() },
             R::AgentNotEligible,
             &["agent", "queue"],
         ),
         (
-            Domain::StaleSession { agent: agent.clone(), session: Session(1), current: Session(2) },
+            Domain::StaleSession { agent: ana(), session: Session(1), current: Session(2) },
             R::StaleSession,
             &["agent", "currentSession", "session"],
         ),
@@ -114,32 +84,18 @@ fn third_cases() -> Vec<Case> {
             Domain::StaleOwnerEpoch {
                 given: OwnerEpoch(1),
                 current: OwnerEpoch(2),
-                owner: Some(agent.clone()),
+                owner: Some(ana()),
             },
             R::StaleOwnerEpoch,
             &["currentOwnerEpoch", "owner", "ownerEpoch"],
         ),
         (Domain::OfferNotFound { offer }, R::OfferNotFound, &["offer"]),
-    ]
-}
-
-fn fourth_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    let agent = ana();
-    let conversation = conversation();
-    let offer = offer_id();
-    let retry_after_ms = 500;
-    vec![
         (
-            Domain::OfferEnded { offer, outcome: "expired", by: Some(agent.clone()), late_ms: 4 },
+            Domain::OfferEnded { offer, outcome: "expired", by: Some(ana()), late_ms: 4 },
             R::OfferEnded,
             &["by", "lateMs", "offer", "outcome"],
         ),
-        (
-            Domain::OfferNotYours { offer, agent: agent.clone() },
-            R::OfferAgentMismatch,
-            &["agent", "offer"],
-        ),
+        (Domain::OfferNotYours { offer, agent: ana() }, R::OfferAgentMismatch, &["agent", "offer"]),
         (
             Domain::RequestIdReused { request_id: RequestId::new("r1").expect("an id") },
             R::RequestIdReused,
@@ -160,15 +116,6 @@ fn fourth_cases() -> Vec<Case> {
             R::StateMachineFault,
             &["conversation", "logIndex"],
         ),
-    ]
-}
-
-fn fifth_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    let agent = ana();
-    let conversation = conversation();
-    let retry_after_ms = 500;
-    vec![
         (
             Domain::RoutingConfigBehind { version: 4, retry_after_ms },
             R::RoutingConfigBehind,
@@ -181,23 +128,12 @@ fn fifth_cases() -> Vec<Case> {
             R::WrapUpTooEarly,
             &["conversation", "remainingMs"],
         ),
-        (
-            Domain::NotOwner { agent: agent.clone(), owner: Some(agent) },
-            R::NotOwner,
-            &["agent", "owner"],
-        ),
+        (Domain::NotOwner { agent: ana(), owner: Some(ana()) }, R::NotOwner, &["agent", "owner"]),
         (
             Domain::NotAllowed { actor: "customer", action: "transfer" },
             R::NotAllowed,
             &["action", "actor"],
         ),
-    ]
-}
-
-fn sixth_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    let retry_after_ms = 500;
-    vec![
         (Domain::LeaseTooEarly { retry_after_ms }, R::ResourceExhausted, &[]),
         (
             Domain::FieldTooLong { field: "reason", limit: 128 },
@@ -210,7 +146,7 @@ fn sixth_cases() -> Vec<Case> {
             &["bytes", "waiting"],
         ),
         (
-            Domain::JustArchived { conversation: conversation(), retry_after_ms },
+            Domain::JustArchived { conversation, retry_after_ms },
             R::ArchiveUnreachable,
             &["conversation"],
         ),
@@ -229,14 +165,8 @@ fn sixth_cases() -> Vec<Case> {
             R::QueueNotPaused,
             &["byRoutingConfig", "queue"],
         ),
-    ]
-}
-
-fn seventh_cases() -> Vec<Case> {
-    use ErrorReason as R;
-    vec![
         (
-            Domain::TooManyRemoteRequests { cell: CellId(2), retry_after_ms: 500 },
+            Domain::TooManyRemoteRequests { cell: CellId(2), retry_after_ms },
             R::ResourceExhausted,
             &["cell"],
         ),
@@ -273,11 +203,7 @@ fn seventh_cases() -> Vec<Case> {
             &["field", "name"],
         ),
         (
-            Domain::ConversationFull {
-                conversation: conversation(),
-                limit_entries: 10,
-                limit_bytes: 100,
-            },
+            Domain::ConversationFull { conversation, limit_entries: 10, limit_bytes: 100 },
             R::ConversationFull,
             &["conversation", "limitBytes", "limitEntries"],
         ),
