@@ -98,36 +98,48 @@ impl State {
     pub(crate) fn match_next(&self, current: &CurrentConversation) -> MatchSearch {
         let mut search = MatchSearch::default();
         let mut cursors = self.wait_list_cursors(&mut search);
+
+        // The heap has the head of each list, which merges the lists into one order.
         let mut heads: BinaryHeap<Reverse<(QueueSortKey, usize)>> = BinaryHeap::new();
-        for (at, line) in cursors.iter_mut().enumerate() {
-            line.advance(at, &mut heads, &mut search);
+        for (list, cursor) in cursors.iter_mut().enumerate() {
+            cursor.advance(list, &mut heads, &mut search);
         }
-        while let Some(Reverse((key, at))) = heads.pop() {
+
+        while let Some(Reverse((key, list))) = heads.pop() {
             current.set(Some(key.index));
+            let source = cursors[list].source;
+
+            // Another cell's request waits in the same lists, and gets a reservation for an offer.
             if let Some(offer) = self.indexes.queued_requests.get(&key.index) {
-                if let Some(slot) = self.reservation_for(*offer, cursors[at].source) {
-                    search.reservation = Some((*offer, Box::new(slot)));
+                if let Some(reservation) = self.reservation_for(*offer, source) {
+                    search.reservation = Some((*offer, Box::new(reservation)));
                     return search;
                 }
-                cursors[at].advance(at, &mut heads, &mut search);
-                continue;
-            }
-            let found = match cursors[at].source {
-                WaitListSource::Class(id, class) => self
-                    .conversations
-                    .get(&key.index)
-                    .and_then(|conversation| self.pick(id, class, conversation)),
-                WaitListSource::PersonalQueue(agent) => self
-                    .can_take_from_personal_queue(agent, key.index)
-                    .then(|| (agent.clone(), RoutingMethod::Preferred)),
-            };
-            if let Some((agent, found)) = found {
-                search.hit = self.build_match(key.index, agent, found).map(|hit| (key.index, hit));
+            } else if let Some((agent, method)) = self.agent_for(key.index, source) {
+                search.hit = self.build_match(key.index, agent, method).map(|hit| (key.index, hit));
                 return search;
             }
-            cursors[at].advance(at, &mut heads, &mut search);
+
+            // No agent can take this one, which must not block those behind it.
+            cursors[list].advance(list, &mut heads, &mut search);
         }
         search
+    }
+
+    /// Returns the agent for a conversation of this cell, and how they were chosen.
+    fn agent_for(
+        &self,
+        index: LogIndex,
+        source: WaitListSource<'_>,
+    ) -> Option<(AgentId, RoutingMethod)> {
+        match source {
+            WaitListSource::Class(id, class) => {
+                self.pick(id, class, self.conversations.get(&index)?)
+            }
+            WaitListSource::PersonalQueue(agent) => self
+                .can_take_from_personal_queue(agent, index)
+                .then(|| (agent.clone(), RoutingMethod::Preferred)),
+        }
     }
 
     /// Returns a cursor for each waiting list that may have a match. Classes without an available
@@ -151,6 +163,7 @@ impl State {
                 left => drop(search.lists_left.insert(*id, left)),
             }
         }
+
         for agent in &self.indexes.dirty_personal_queues {
             match self.indexes.agents.get(agent) {
                 Some(index) => cursors.push(WaitListCursor {
@@ -169,7 +182,8 @@ impl State {
         let request = peer.queued.get(&offer.n)?;
         let (chosen, alternatives) = match line {
             WaitListSource::Class(id, class) => {
-                let (skipped, budget_ms) = (&request.skipped_agents, request.max_cost_ms);
+                let skipped = &request.skipped_agents;
+                let budget_ms = request.max_cost_ms;
                 let chosen = self.cheapest_agent(class, &request.queue, skipped, budget_ms)?;
                 let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
                 (chosen, self.alternatives_in(id, class, &request.queue, &declined))
@@ -179,6 +193,7 @@ impl State {
                 (agent, RoutingAlternatives::single_candidate())
             }
         };
+
         let agent = self.agents.get(chosen)?;
         Some(Reservation {
             agent: chosen.clone(),
@@ -214,6 +229,7 @@ impl State {
         if self.is_match_deferred(conversation.id) {
             return None;
         }
+
         let may_offer = |agent: &AgentId| {
             !is_skipped(conversation, agent) && self.is_still_admitted(agent, conversation)
         };
@@ -223,11 +239,16 @@ impl State {
         {
             return Some((agent.clone(), RoutingMethod::Preferred));
         }
+
+        // The index is in the order of the queue's strategy, so the first agent is the best.
         let free = self.indexes.classes.available_for(class, &conversation.queue);
-        let mut target = free.filter(|agent| may_offer(agent));
-        let first =
-            if mutant!(OrderByHash) { mutants::first_by_hash(target.clone().count()) } else { 0 };
-        let chosen = target.nth(first)?;
+        let mut candidates = free.filter(|agent| may_offer(agent));
+        let first = if mutant!(OrderByHash) {
+            mutants::first_by_hash(candidates.clone().count())
+        } else {
+            0
+        };
+        let chosen = candidates.nth(first)?;
         Some((chosen.clone(), RoutingMethod::ByStrategy(class.key.strategy)))
     }
 
@@ -244,7 +265,8 @@ impl State {
 
     /// Returns true if an agent is available in a routing class.
     pub(crate) fn is_available_in(&self, id: ClassId, agent: &AgentId) -> bool {
-        let (index, classes) = (self.indexes.agents.get(agent), &self.indexes.classes);
+        let classes = &self.indexes.classes;
+        let index = self.indexes.agents.get(agent);
         let free = index.and_then(|index| index.class_memberships.get(&id)?.as_ref());
         free.is_some_and(|free| classes.is_within_contract(free))
     }
@@ -262,7 +284,7 @@ impl State {
 
     /// Returns true if an agent can take a conversation from their personal queue.
     fn can_take_from_personal_queue(&self, name: &AgentId, index: LogIndex) -> bool {
-        let (Some(found), Some(agent), Some(conversation)) =
+        let (Some(indexed), Some(agent), Some(conversation)) =
             (self.indexes.agents.get(name), self.agents.get(name), self.conversations.get(&index))
         else {
             return false;
@@ -270,7 +292,7 @@ impl State {
         defects::trip(defects::InjectionPoint::Matching, conversation.display_name.as_bytes());
         !is_skipped(conversation, name)
             && !self.is_paused(&conversation.queue)
-            && self.check_can_take(agent, &found.load, self.work_of(conversation)).is_ok()
+            && self.check_can_take(agent, &indexed.load, self.work_of(conversation)).is_ok()
     }
 
     /// Builds the match for a chosen agent, including the data for its routing decision.
@@ -282,16 +304,22 @@ impl State {
     ) -> Option<Match> {
         let conversation = self.conversations.get(&index)?;
         let agent = self.agents.get(&chosen)?;
-        let load =
-            self.indexes.agents.get(&chosen).map(|method| method.load.clone()).unwrap_or_default();
+        let load = self
+            .indexes
+            .agents
+            .get(&chosen)
+            .map(|indexed| indexed.load.clone())
+            .unwrap_or_default();
         let config = self.channel(&conversation.channel);
         let alternatives = self.alternatives(conversation, method);
+
         // A corrupt index of available agents must not overbook an agent. The panic quarantines the
         // conversation instead.
         assert!(
             method.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
             "agent {chosen} is indexed as available but cannot take the conversation"
         );
+
         let units = config.cost * u32::from(!mutant!(OfferWithoutUnits));
         let session = agent.session?;
         Some(Match {
@@ -311,13 +339,13 @@ impl State {
         &self,
         conversation: &Conversation,
         first: &AgentId,
-        found: RoutingMethod,
+        method: RoutingMethod,
         units: u32,
     ) -> Vec<OfferTarget> {
         let rules = self.rules(conversation);
         let more =
             rules.map_or(0, |rules| usize::from(rules.simultaneous_offers).saturating_sub(1));
-        if more == 0 || !matches!(found, RoutingMethod::ByStrategy(_)) {
+        if more == 0 || !matches!(method, RoutingMethod::ByStrategy(_)) {
             return Vec::new();
         }
         let kind = WorkKind::from_conversation(self, conversation);
@@ -325,6 +353,7 @@ impl State {
         let Some((id, class)) = id.and_then(|id| Some((id, self.indexes.classes.get(id)?))) else {
             return Vec::new();
         };
+
         // The conversation is itself in the waiting list, which accounts for the first agent.
         let classes = &self.indexes.classes;
         let spare = classes.count_available_in(class);
@@ -332,21 +361,21 @@ impl State {
         let rivals = class.waiting.iter().take_while(|key| !(is_live && key.asynchronous));
         let spare = spare - rivals.take(spare).count();
         let free = classes.available_for(class, &conversation.queue);
-        let target = free.filter(|agent| {
+        let candidates = free.filter(|agent| {
             *agent != first
                 && !is_skipped(conversation, agent)
                 && !self.is_needed_by_other_class(agent, id)
                 && !self.has_contract(agent)
                 && self.is_still_admitted(agent, conversation)
         });
-        let target = target.filter_map(|agent| {
+        let targets = candidates.filter_map(|agent| {
             Some(OfferTarget {
                 agent: agent.clone(),
                 session: self.agents.get(agent)?.session?,
                 units,
             })
         });
-        target.take(more.min(spare)).collect()
+        targets.take(more.min(spare)).collect()
     }
 
     /// Returns true if an available agent could serve a waiting live chat with different routing
@@ -354,8 +383,8 @@ impl State {
     fn is_needed_by_other_class(&self, agent: &AgentId, class: ClassId) -> bool {
         let index = self.indexes.agents.get(agent);
         let memberships = index.into_iter().flat_map(|index| &index.class_memberships);
-        let mut alternatives = memberships.filter(|(id, key)| **id != class && key.is_some());
-        alternatives.any(|(id, _)| {
+        let mut other_classes = memberships.filter(|(id, key)| **id != class && key.is_some());
+        other_classes.any(|(id, _)| {
             let other = self.indexes.classes.get(*id);
             let head = other.and_then(|other| other.waiting.first());
             head.is_some_and(|head| !head.asynchronous)
@@ -367,7 +396,7 @@ impl State {
     fn alternatives(
         &self,
         conversation: &Conversation,
-        found: RoutingMethod,
+        method: RoutingMethod,
     ) -> RoutingAlternatives {
         let held = matches!(&conversation.phase, Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No);
         let classes = &self.indexes.classes;
@@ -375,7 +404,7 @@ impl State {
         let Some((id, class)) = id.and_then(|id| Some((id, classes.get(id)?))) else {
             return RoutingAlternatives::single_candidate();
         };
-        if found.is_by_name() || held {
+        if method.is_by_name() || held {
             return RoutingAlternatives::single_candidate();
         }
         let declined = conversation.skipped_agents.iter();
@@ -392,7 +421,8 @@ impl State {
         queue: &QueueId,
         declined: &[&AgentId],
     ) -> RoutingAlternatives {
-        let (mut alternatives, classes) = (RoutingAlternatives::default(), &self.indexes.classes);
+        let classes = &self.indexes.classes;
+        let mut alternatives = RoutingAlternatives::default();
         let skipped = declined.iter().copied().filter_map(|agent| {
             let index = self.indexes.agents.get(agent)?;
             let free = index.class_memberships.get(&id)?.as_ref()?;
@@ -400,12 +430,14 @@ impl State {
         });
         let skipped: BTreeSet<&AgentRank> = skipped.collect();
         alternatives.candidates = (classes.count_available_in(class) - skipped.len()) as u32;
-        let target = classes.ranked_for(class, queue).filter(|key| !skipped.contains(key));
-        let considered = target.take(CONSIDERED_MAX).filter_map(|key| {
+
+        let ranked = classes.ranked_for(class, queue).filter(|key| !skipped.contains(key));
+        let considered = ranked.take(CONSIDERED_MAX).filter_map(|key| {
             let agent = self.agents.get(&key.agent)?;
             Some(key.to_candidate(class.key.strategy, agent, queue, self.meta.now))
         });
         alternatives.considered = considered.collect();
+
         for AgentRank { agent, .. } in skipped {
             alternatives.exclude(agent, Exclusion::RecentlyDeclined);
         }
@@ -422,7 +454,8 @@ impl State {
     }
 
     fn exclusion_reason(&self, name: &AgentId, class: &ClassKey) -> Exclusion {
-        let (agent, index) = (self.agents.get(name), self.indexes.agents.get(name));
+        let agent = self.agents.get(name);
+        let index = self.indexes.agents.get(name);
         let (Some(agent), Some(index)) = (agent, index) else {
             return Exclusion::Unreachable;
         };
@@ -461,13 +494,13 @@ impl WaitListCursor<'_> {
     /// no match.
     fn advance(
         &mut self,
-        at: usize,
+        list: usize,
         heads: &mut BinaryHeap<Reverse<(QueueSortKey, usize)>>,
         search: &mut MatchSearch,
     ) {
         let next = if mutant!(YoungestFirst) { self.keys.next_back() } else { self.keys.next() };
         match (next, self.source) {
-            (Some(key), _) => heads.push(Reverse((*key, at))),
+            (Some(key), _) => heads.push(Reverse((*key, list))),
             (None, WaitListSource::Class(id, _)) => search.exhausted(id),
             (None, WaitListSource::PersonalQueue(agent)) => {
                 search.closed_personal_queues.push(agent.clone())

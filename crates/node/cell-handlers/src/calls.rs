@@ -246,19 +246,25 @@ impl LeaderHandler {
         })
     }
 
+    /// Gives a customer a conversation, or adds their message to the one that they have.
+    ///
+    /// The state machine may read nothing but its own state, so the leader looks up everything else
+    /// and puts it into the command.
     async fn open_conversation(
         &self,
         request: OpenRequest,
         call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
-        let mut request = CustomerAccess::of(call.principal.as_deref())?.bind_open(request)?;
-        check_anonymous_open(call.principal.as_deref(), self.adopted_config().as_deref())?;
-        self.describe_first_files(call.principal.as_deref(), &mut request).await?;
+        let principal = call.principal.as_deref();
+        let mut request = CustomerAccess::of(principal)?.bind_open(request)?;
+        check_anonymous_open(principal, self.adopted_config().as_deref())?;
+        self.describe_first_files(principal, &mut request).await?;
+
+        // A retry, or a customer whose conversation is still in another cell, gets no second one.
         let cleared_by_cell = match self.try_previous_cell(&request, call).await? {
             ControlFlow::Break(opened) => return Ok(opened),
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,
         };
-        let (time_zone, skip_bot) = (request.time_zone.clone(), request.skip_bot);
         let mut open = Open { cleared_by_cell, ..convert::open(request.clone(), &call.site)? };
         if let Some(opened) = self.repeated_open(&open, &request, call).await? {
             return Ok(opened);
@@ -266,10 +272,15 @@ impl LeaderHandler {
         if let Some(opened) = self.try_former_cells(&open, &request, call).await? {
             return Ok(opened);
         }
+
+        // The conversation must be dated after an erasure of its customer, or that would cover it.
         let erased_ms = erased_wall_ms_in(&self.handle, (&open.account, &open.customer));
         open.earliest_wall_ms = erased_ms.and_then(|wall_ms| wall_ms.checked_add(1)).unwrap_or(0);
+
+        // An overloaded cell refuses before it spends time on the lookups.
         let admitted = self.handle.shed_open(&open);
         admitted.map_err(|error| engine_requests::action_error(&error))?;
+
         self.handle.view().with(|cell, _| {
             if let Some(config) = cell.state().routing_config() {
                 convert::normalize_attributes(&mut open, config);
@@ -278,17 +289,22 @@ impl LeaderHandler {
         if let Some(to) = &mut open.agent {
             to.cell = Some(self.home_cell(&to.agent)).filter(|home| *home != self.cell);
         }
-        self.check_disk_room(&open, call.principal.as_deref())?;
-        self.add_profile_attributes(&mut open, call.principal.as_deref()).await;
-        open.bot_first = !skip_bot && self.starts_with_bot(&open);
+        self.check_disk_room(&open, principal)?;
+        self.add_profile_attributes(&mut open, principal).await;
+        open.bot_first = !request.skip_bot && self.starts_with_bot(&open);
+
+        // Joining counts toward no limit on visitors. If the conversation has just ended, the message
+        // starts a new one below, which does.
+        let time_zone = &request.time_zone;
         if let Some(join) = self.visitor_join(&open, call) {
-            match self.route_and_open(join, &time_zone, None).await {
+            match self.route_and_open(join, time_zone, None).await {
                 Err(refused) if refused.reason() == ErrorReason::ConversationClosed => {}
                 joined => return joined,
             }
         }
+
         let visitor = self.admit_visitor(&open, call)?;
-        let opened = self.route_and_open(open, &time_zone, visitor.as_ref()).await;
+        let opened = self.route_and_open(open, time_zone, visitor.as_ref()).await;
         if let Some(visitor) = &visitor {
             self.settle_visitor(visitor, &opened);
         }
@@ -303,12 +319,15 @@ impl LeaderHandler {
         time_zone: &str,
         visitor: Option<&Visitor>,
     ) -> Result<OpenResponse, Refusal> {
+        // A request that will be refused anyway is worth no classifier and no call to the hook.
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;
             open.hook_result = self.call_routing_hook(&open).await;
             self.inherit_rank(&mut open).await;
         }
+
+        // The queue follows from those results, and everything below from the queue.
         open.closed = self.out_of_hours(&open, time_zone);
         if let Some(visitor) = visitor {
             self.admit_to_queue(visitor, &open)?;
@@ -317,9 +336,11 @@ impl LeaderHandler {
             open.last_agent = self.last_agent(&open).await;
             open.staffed_elsewhere = self.is_staffed_elsewhere(&open).await;
         }
+
         let account = open.account.clone();
         let leader = self.with_receipt(&open);
         let opened = leader.execute(Command::Open(open)).await;
+
         let localize = |refusal| self.with_opening_time(refusal, &account, time_zone);
         match opened.map_err(localize)? {
             CommandResult::Opened(opened) => {

@@ -341,8 +341,8 @@ impl CellHandle {
     fn try_enqueue(&self, command: Command) -> Result<ReplyReceiver, EnqueueError> {
         let (term, target) = self.precheck(&command)?;
         let command = Box::new(command);
-        let here = target.filter(|target| target.is_in_state);
-        match here.and_then(|target| self.local_actor(target.id, term)) {
+        let in_state = target.filter(|target| target.is_in_state);
+        match in_state.and_then(|target| self.local_actor(target.id, term)) {
             Some(actor) => self.enqueue(&actor, command),
             None => Err(EnqueueError::NoActor { command, stale_actor: None }),
         }
@@ -362,6 +362,7 @@ impl CellHandle {
             (allowed, target)
         });
         allowed?;
+
         if let Some(index) = self.core.view.shared.skipped_commands(command) {
             return Err(CellActionError::Refused(Refusal::MachineDefect {
                 conversation: target.map(|target| target.id),
@@ -384,17 +385,23 @@ impl CellHandle {
                 return Ok(done);
             }
         }
+
+        // Without a conversation, as for a customer's first `Open`, there is no actor to order the
+        // command, so it goes straight into the log.
         let Some(target) = target else {
             let _permit = self.acquire_direct_permit()?;
             let payload = self.core.stamp_request(command, self.txn.clone(), self.trace.as_deref());
             return self.core.propose(term, payload).await;
         };
+
         let conversation = target.id;
         if !target.is_in_state
             && let Some(done) = self.answer_from_archive(conversation, &command).await?
         {
             return Ok(done);
         }
+
+        // An actor can stop between the lookup and the send. It is then replaced.
         let mut command = Box::new(command);
         for _ in 0..ENQUEUE_ATTEMPTS_MAX {
             let actor = self.actor(conversation, term).await?;

@@ -93,10 +93,12 @@ pub(crate) fn submit(core: &CellCore, proposal: Proposal) -> CellActionFuture {
         Command::Note(note) => note.body.size_bytes(),
         _ => 0,
     };
+
     let shared = Arc::clone(&core.view.shared);
     if !shared.backlog.try_add(bytes) {
         return refused(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS });
     }
+
     let (answer, outcome) = oneshot::channel();
     let slot = BacklogSlot { shared, bytes };
     match core.proposals.try_send((proposal, Waiter { answer, slot })) {
@@ -160,7 +162,8 @@ impl Proposer {
 
     async fn run(mut self, queue: &mut mailbox::Receiver<Submission>, stop: &CancellationToken) {
         let dispatcher = self.core.view.shared.dispatcher.clone();
-        let (mut linger, mut stopped) = (pin!(sleep(LINGER)), pin!(stop.cancelled()));
+        let mut linger = pin!(sleep(LINGER));
+        let mut stopped = pin!(stop.cancelled());
         loop {
             tokio::select! {
                 biased;
@@ -171,6 +174,7 @@ impl Proposer {
                 Some((proposal, waiter)) = queue.recv() => self.accept(proposal, waiter),
             }
             dispatcher.take_deferred_wakers().for_each(Waker::wake);
+
             // Commands that arrive during this loop wait for the next one, so that replies go out.
             for _ in 0..queue.len() {
                 if let Some((proposal, waiter)) = queue.try_recv() {
@@ -179,6 +183,8 @@ impl Proposer {
             }
             self.propose_or_linger(linger.as_mut());
         }
+
+        // What has not been proposed is refused. What has been still gets its outcome.
         queue.close();
         let queued = std::iter::from_fn(|| queue.try_recv()).map(|(_, waiter)| waiter);
         for waiter in self.batch.waiters.drain(..).chain(queued) {

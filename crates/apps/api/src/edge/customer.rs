@@ -55,6 +55,7 @@ impl Edge {
         let mut request = normalize::open(request.clone());
         let spellings = self.spellings(&request.account, &request.customer, call).await;
         request.customer = spellings.into_iter().next().unwrap_or_default();
+
         // The token determines the customer, and so the cell. The leader refuses any caller that
         // may act for no customer.
         let access = CustomerAccess::of(call.principal.as_deref()).ok();

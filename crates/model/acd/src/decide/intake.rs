@@ -35,8 +35,8 @@ use crate::state::{ASYNCHRONOUS_CONVERSATIONS_MAX, CONVERSATIONS_MAX, State};
 use crate::ticket_routing::TicketRouting;
 use crate::transcript::{Author, ItemKind, Message, NoticeKind};
 use types::ids::{
-    AccountId, AgentId, Body, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId,
-    OwnerEpoch, QueueId, RoutingConfigVersion, SiteId,
+    AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, OwnerEpoch,
+    QueueId, RoutingConfigVersion, Sequence, SiteId,
 };
 use types::routing_config::{
     ChannelAccountConfig, IntakeRule, Priority, QueueConfig, RoutingConfig, StickyCondition,
@@ -52,31 +52,38 @@ const EPISODES_MAX: usize = 256;
 /// Retry delay in milliseconds for a refusal caused by a full queue.
 const FULL_RETRY_MS: u64 = 5_000;
 
+/// Adds the first message to the customer's open conversation, or creates one. A new conversation only
+/// enters its queue here. `matching` offers it at the end of the same log entry, if an agent is free.
 pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandResult, Refusal> {
     let state = batch.state;
     defects::trip(defects::InjectionPoint::Decide, open.display_name.as_bytes());
-    let record = state.customer_for(open);
+    let record = state.customer_for(open).map(|record| &**record);
+
+    // A retry gets its first result, even if the request would be refused by now.
     let rows = record.map_or(&[][..], |record| &record.requests);
     let hash = hash_open(open);
     if let Some(done) = find_reply(rows, &Principal::Customer, &open.request_id, hash)? {
         return Ok(done);
     }
-    if let Some(done) = find_retried_message(state, record.map(|record| &**record), open)? {
+    if let Some(done) = find_retried_message(state, record, open)? {
         return Ok(done);
     }
+
     validate_fields(open)?;
-    let ended = record.filter(|record| record.open.is_none()).and_then(|record| record.last);
-    if let Some(conversation) = ended.filter(|_| open.joins_only) {
+    if open.joins_only
+        && let Some(record) = record
+        && record.open.is_none()
+        && let Some(conversation) = record.last
+    {
         return Err(Refusal::ConversationClosed { conversation });
     }
-    let opened = match record
-        .and_then(|record| record.open)
-        .and_then(|id| state.conversation(id))
-        .filter(|_| !mutant!(OpenTwice))
-    {
-        Some(conversation) => join_conversation(batch, conversation, open)?,
-        None => create_conversation(batch, record.map(|record| &**record), open)?,
+
+    let current = record.and_then(|record| record.open).and_then(|id| state.conversation(id));
+    let opened = match current {
+        Some(conversation) if !mutant!(OpenTwice) => join_conversation(batch, conversation, open)?,
+        _ => create_conversation(batch, record, open)?,
     };
+
     let is_follow_up = opened.existing && opened.sequence.is_some();
     let done = CommandResult::Opened(opened);
     let remembered = IdempotentRequest {
@@ -140,29 +147,40 @@ fn join_conversation(
     }
     let described = classify::update_customer_details(batch, conversation, open);
     let conversation = described.as_deref().unwrap_or(conversation);
-    let sent = open
-        .body
-        .as_ref()
-        .map(|body| store_message(batch, conversation, first_message(open, body)))
-        .transpose()?;
+
+    let sequence = store_first_message(batch, conversation, open)?;
     Ok(Opened {
         conversation: conversation.id,
         queue: conversation.queue.clone(),
-        sequence: sent.map(|sent| sent.sequence),
+        sequence,
         existing: true,
         text: Arc::default(),
     })
 }
 
-fn first_message(open: &Open, body: &Body) -> Message {
+/// Stores the message that came with `open`, if there is one, and returns its position.
+fn store_first_message(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    open: &Open,
+) -> Result<Option<Sequence>, Refusal> {
+    let Some(body) = &open.body else {
+        return Ok(None);
+    };
     let instance = open.instance.as_ref().map(|given| {
         Box::new(ClientInstance { device: given.device.clone(), counter: given.counter })
     });
-    let id = open.request_id.clone();
-    Message { id, author: Author::Customer, body: body.clone(), sent_ms: open.sent_ms, instance }
+    let message = Message {
+        id: open.request_id.clone(),
+        author: Author::Customer,
+        body: body.clone(),
+        sent_ms: open.sent_ms,
+        instance,
+    };
+    Ok(Some(store_message(batch, conversation, message)?.sequence))
 }
 
-/// Creates a conversation.
+/// Chooses a queue, checks that it admits the customer, and adds the conversation to it.
 fn create_conversation(
     batch: &mut EventBatch<'_>,
     record: Option<&CustomerRecord>,
@@ -174,6 +192,7 @@ fn create_conversation(
         return Err(Refusal::CellFull { limit, retry_after_ms: RETRY_MS });
     }
     state.check_archive_backlog()?;
+
     let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
         version: state.meta.config_version.0,
         retry_after_ms: RETRY_MS,
@@ -183,6 +202,8 @@ fn create_conversation(
         .get(&open.account)
         .ok_or_else(|| Refusal::AccountNotFound { account: open.account.to_string() })?;
     check_home_cell(state, record, open)?;
+
+    // An agent's own call needs no open queue with room, only one that the agent serves.
     let mut route = choose_route(state.meta.config_version, config, account, open);
     let rules = match outgoing_agent(open, &account.channel) {
         Some(agent) => {
@@ -191,29 +212,30 @@ fn create_conversation(
         }
         None => admit(state, config, route.queue, open)?,
     };
+
     let queue = route.queue.clone();
     let mut conversation =
         new_conversation(batch, record, open, config, &account.channel, &route, rules);
     if let Some(to) = &open.agent {
         conversation.phase = Phase::Queued(initial_wait_for_agent(batch, &conversation, to)?);
     }
+
+    // The ticket's rules may still change the queue, so no agent gets an offer before they ran.
     if open.gets_ticket && conversation.is_correspondence() && !mutant!(OfferBeforeRules) {
         withhold_until_routed(&mut conversation);
     }
+
     let conversation = Arc::new(conversation);
     batch.push(Event::Opened { conversation: conversation.clone() });
     attributes::record_unknown(batch, &conversation, open);
-    let sent = open
-        .body
-        .as_ref()
-        .map(|body| store_message(batch, &conversation, first_message(open, body)))
-        .transpose()?;
+    let sequence = store_first_message(batch, &conversation, open)?;
+
+    // A bot's conversation enters its queue only when the bot hands it off.
     let mut text = Arc::default();
     if conversation.phase != Phase::Bot {
         batch.count(&conversation, CounterDelta::Entered);
         text = announce(batch, &conversation, rules, open);
     }
-    let sequence = sent.map(|sent| sent.sequence);
     Ok(Opened { conversation: conversation.id, queue, sequence, existing: false, text })
 }
 
@@ -230,8 +252,11 @@ fn withhold_until_routed(conversation: &mut Conversation) {
 
 /// Returns the agent who places a call or is consulted in it, if `open` creates such a call.
 fn outgoing_agent<'o>(open: &'o Open, channel: &ChannelId) -> Option<&'o AgentId> {
-    let to = open.agent.as_ref().filter(|_| open.outgoing_call && channel.is_voice())?;
-    Some(&to.agent)
+    if open.outgoing_call && channel.is_voice() {
+        open.agent.as_ref().map(|to| &to.agent)
+    } else {
+        None
+    }
 }
 
 /// Returns `chosen` if the agent can be served from it, and otherwise the first such queue.
@@ -247,9 +272,10 @@ fn queue_for_outgoing_call<'p>(
     }
     let mut queues = std::iter::once(chosen).chain(config.queues.keys());
     let served = queues.find(|queue| {
-        let agent = state.agents.get(agent).filter(|_| state.is_member(agent, queue));
         !state.is_paused(queue)
-            && agent.is_some_and(|agent| state.is_skilled_for(&agent.profile, queue))
+            && state.agents.get(agent).is_some_and(|known| {
+                state.is_member(agent, queue) && state.is_skilled_for(&known.profile, queue)
+            })
     });
     served.unwrap_or(chosen)
 }
@@ -262,7 +288,9 @@ fn admit<'p>(
     queue: &QueueId,
     open: &Open,
 ) -> Result<&'p QueueConfig, Refusal> {
-    if let Some(rules) = config.queues.get(queue).filter(|_| open.asynchronous) {
+    if open.asynchronous
+        && let Some(rules) = config.queues.get(queue)
+    {
         return Ok(rules);
     }
     let rules = check_queue(state, config, queue, open.asynchronous)?;
@@ -374,10 +402,11 @@ pub(super) fn choose_route<'p>(
     account: &'p ChannelAccountConfig,
     open: &'p Open,
 ) -> IntakeRoute<'p> {
-    let decided = open.hook_result.as_deref();
-    let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
+    let hook = open.hook_result.as_deref();
+    let hook_queue = hook.and_then(|hook| hook.queue.as_ref());
     // The routing configuration may have changed since the hook was called.
     let hook_queue = hook_queue.filter(|queue| config.queues.contains_key(*queue));
+
     let rule = match &open.queue {
         None => first_matching_rule(version, config, account, open),
         // A ticket's later conversations name its queue, and must not lose their rank there.
@@ -388,19 +417,18 @@ pub(super) fn choose_route<'p>(
     };
     let rule = rule.filter(|rule| hook_queue.is_none_or(|queue| *queue == rule.queue));
     let named = hook_queue.or(open.queue.as_ref());
-    let found = named.or(rule.map(|rule| &rule.queue));
+    let chosen = named.or(rule.map(|rule| &rule.queue));
+
     let boosts = [
         open.boost_ms,
         account.boost_ms,
         rule.map_or(0, |rule| rule.boost_ms),
-        decided.map_or(0, |decided| decided.boost_ms),
+        hook.map_or(0, |hook| hook.boost_ms),
     ];
     IntakeRoute {
-        queue: found.unwrap_or(&account.queue),
+        queue: chosen.unwrap_or(&account.queue),
         requested_boost_ms: boosts.into_iter().fold(0, u64::saturating_add),
-        priority: decided
-            .and_then(|decided| decided.priority)
-            .or(rule.and_then(|rule| rule.priority)),
+        priority: hook.and_then(|hook| hook.priority).or(rule.and_then(|rule| rule.priority)),
     }
 }
 
@@ -422,9 +450,9 @@ fn first_matching_rule<'p>(
         (rule.language.as_ref()).is_none_or(|language| matches_language(tag, language.as_str()))
             && (rule.channel.as_ref()).is_none_or(|channel| *channel == account.channel)
             && topic.is_none_or(|topic| open.topics.contains(topic))
-            && rule.criteria.as_deref().is_none_or(|words| {
-                let is_read = !words.needs_classification() || matched_rows.contains(at);
-                is_read && attributes::match_rule(config, account, open, words)
+            && rule.criteria.as_deref().is_none_or(|criteria| {
+                let has_words = !criteria.needs_classification() || matched_rows.contains(at);
+                has_words && attributes::match_rule(config, account, open, criteria)
             })
     };
     (0..).zip(&config.intake).find(fits).map(|(_, rule)| rule)
@@ -530,7 +558,7 @@ fn new_conversation(
 ) -> Conversation {
     let meta = &batch.state.meta;
     let names = shared_names(record, open, config, route.queue);
-    let last_agent = open.last_agent.clone().filter(|_| rules.sticky.is_some());
+    let last_agent = if rules.sticky.is_some() { open.last_agent.clone() } else { None };
     let queue_record = batch.state.queues.get(route.queue);
     Conversation {
         id: ConversationId { cell: meta.cell, index: meta.applied },
@@ -616,16 +644,17 @@ pub(super) fn last_agent_wait(
     rules: &QueueConfig,
 ) -> Waiting {
     let sticky = rules.sticky.as_ref();
-    let found = served_by.and_then(|name| state.agents.get(name));
-    let found = found.filter(|agent| {
+    let previous = served_by.and_then(|name| state.agents.get(name));
+    let previous = previous.filter(|agent| {
         let site_allowed = state.residency_of(account).allows(&agent.profile.site);
         let is_member =
             state.routing_config().is_some_and(|config| config.is_member(&agent.name, rules));
         !agent.retired && site_allowed && is_member && is_eligible(agent, &rules.requires)
     });
-    let (Some(sticky), Some(agent)) = (sticky, found) else {
+    let (Some(sticky), Some(agent)) = (sticky, previous) else {
         return Waiting { prefer: None, exclusivity: Exclusivity::No };
     };
+
     let is_available = match sticky.only_if {
         _ if agent.shift != Shift::On => false,
         _ if agent.session.is_none() => true,
@@ -635,6 +664,7 @@ pub(super) fn last_agent_wait(
         StickyCondition::Ready => agent.is_reachable() && agent.wants_work(),
         StickyCondition::LoggedIn => agent.is_reachable(),
     };
+
     // Even a queue that does not wait for the agent needs the time to ask their cell.
     let may_be_remote = agent.session.is_none() && !state.meta.shared_queues.is_empty();
     let wait_ms = sticky.wait_ms.max(if may_be_remote { MATCH_DEFERRAL_MS } else { 0 });

@@ -154,7 +154,7 @@ impl Service {
     async fn poll_as_leader(&self, account: &Account, cell: u32) -> Result<(), Refusal> {
         let mut stored = self.context.store.get::<PollCursor>(cell, &account.name).await?;
 
-        // A cursor from before the account was last connected belongs to another mailbox.
+        // A cursor from before the account was last connected may be another mailbox's.
         let mut saved = match &stored {
             Some(read) if read.value.connected_wall_ms == account.connected_wall_ms => {
                 read.value.clone()
