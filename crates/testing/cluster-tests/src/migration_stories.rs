@@ -248,7 +248,7 @@ async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn profile_whose_address_is_none_on_its_channel_is_skipped() {
+async fn item_whose_address_is_none_on_its_channel_is_skipped() {
     let (env, _) = env_with_running_clock(6407);
     let dev = formed(&env, false).await;
     let admins = [client_of(&env, &dev.api_addresses()[..1])];
@@ -263,8 +263,12 @@ async fn profile_whose_address_is_none_on_its_channel_is_skipped() {
         let identities = json!([{ "account": "mail-us", "address": address }]);
         file += &format!("{}\n", json!({ "customer": { "identities": identities } }));
     }
+    for (id, address) in [("1", "not an email"), ("2", "root@localhost")] {
+        let customer = json!({ "account": "mail-us", "address": address });
+        file += &format!("{}\n", json!({ "thread": { "id": id, "customer": customer } }));
+    }
     let done = import(&admins, &(file + "{\"end\":true}\n"), false).await;
-    assert_eq!((added(&done), done.skipped_items), (vec![2], 2));
+    assert_eq!((added(&done), done.skipped_items), (vec![2, 1], 3));
     dev.shutdown().await;
 }
 

@@ -5,7 +5,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use service_kit::portable::{Customer, ImportRun, Item, Outcome, Portable, Staff, Verdict};
+use service_kit::portable::{
+    Customer, ImportRun, Item, MBOX_ID_PREFIX, Outcome, Portable, Staff, Verdict,
+};
 use service_kit::{AddressForm, StaffUser, account_config, contended};
 use tokio::time::sleep;
 
@@ -221,9 +223,12 @@ impl Service {
 
     /// Converts an item's identities. A text such as `n/a` must not make one customer of several people.
     async fn convert_item(&self, item: &mut Item) -> Result<(), Refusal> {
-        let (is_profile, source_id) = match &*item {
-            Item::Customer(customer) => (true, customer.source_id.clone()),
-            Item::Thread(thread) => (false, thread.customer_source_id.clone()),
+        let is_profile = matches!(item, Item::Customer(_));
+        let (source_id, is_from_mbox) = match &*item {
+            Item::Customer(customer) => (customer.source_id.clone(), false),
+            Item::Thread(thread) => {
+                (thread.customer_source_id.clone(), thread.id.starts_with(MBOX_ID_PREFIX))
+            }
             _ => return Ok(()),
         };
 
@@ -231,14 +236,17 @@ impl Service {
             let (account, given) = (&identity.account, &identity.address);
             let is_on_mailbox = self.context.address_form(account) == AddressForm::Email;
             let is_in_file = source_id.is_empty();
+
+            // Providers report odd senders, such as `root@localhost` or the short code of an SMS.
+            let may_be_sender =
+                !is_profile && (is_from_mbox || !is_on_mailbox || given.contains('@'));
             identity.address = match self.context.parse_identity("address", account, given).await {
                 Ok(parsed) if !is_in_file => parsed.customer,
                 // The person is imported like one who has no email address there.
                 Err(_) if !is_in_file && is_on_mailbox => source_id.clone(),
-                Err(refused) if is_in_file && is_profile && !is_source_id(given) => {
+                Err(refused) if is_in_file && !may_be_sender && !is_source_id(given) => {
                     return Err(refused);
                 }
-                // A ticket's history is worth keeping even if no reply can reach its sender.
                 _ => self.context.identity(account, given).await.customer,
             };
         }
