@@ -12,7 +12,7 @@ pub trait QueueTickets: Send + Sync {
     async fn count_unresolved(&self) -> Option<BTreeMap<String, u32>>;
 
     /// Stores where the unresolved tickets of queues go once the routing configuration lacks them.
-    /// With `None`, they stay.
+    /// With `None`, one that is opened again is routed as a new one, unless its queue had members.
     ///
     /// # Errors
     /// Returns a failure to write to the control group.

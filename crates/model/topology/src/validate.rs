@@ -140,7 +140,7 @@ pub enum ValidationProblem {
     UnusedWeights,
     /// A private queue was removed or has a new ID, which would reveal its tickets.
     #[error(
-        "removing the private queue {queue} would reveal its tickets; move them, and make it public first"
+        "removing the private queue {queue} would reveal its tickets, also resolved ones; keep it private, and stop routing to it"
     )]
     PrivateQueueRemoved {
         /// The ID of the queue.

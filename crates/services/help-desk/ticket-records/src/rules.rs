@@ -38,7 +38,11 @@ impl Policy {
     pub fn rules(&self) -> Vec<Rule> {
         let found = self.control.get::<RulesRecord>(LIST_ID).ok().flatten();
         let rules = found.into_iter().flat_map(|found| found.value.rules);
-        rules.filter(|rule| !rule.disabled).collect()
+        let mut rules = Vec::from_iter(rules.filter(|rule| !rule.disabled));
+        for rule in &mut rules {
+            self.follow_successors(&mut rule.actions);
+        }
+        rules
     }
 
     /// Returns the name for `{{agent.name}}`: that of the assignee, or else that of the company.

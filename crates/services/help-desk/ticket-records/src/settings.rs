@@ -27,21 +27,47 @@ service_kit::record_kind!(SettingsRecord);
 impl Policy {
     /// Returns the queue to which an active ticket must move, because its own was removed.
     pub fn successor_for(&self, ticket: &Ticket) -> Option<String> {
-        let mut queue = &ticket.queue;
-        if !ticket.is_active() || queue.is_empty() || self.queue(queue).is_some() {
+        if !ticket.is_active() {
             return None;
         }
+        let (last, stored) = self.last_successor(&ticket.queue)?;
+        let queue = if self.queue(&last).is_none() && stored.drained_queues.contains(&last) {
+            self.default_queue(&ticket.account)
+        } else {
+            last
+        };
+        self.queue(&queue).is_some().then_some(queue)
+    }
 
-        // The successor can have been removed since.
-        let stored = self.control.get::<SettingsRecord>(SETTINGS_ID).ok()??;
-        let successors = &stored.value.queue_successors;
-        for _ in 0..successors.len() {
-            queue = successors.get(queue)?;
-            if self.queue(queue).is_some() {
-                return Some(queue.clone());
+    /// Makes the actions of a rule or a macro move tickets to the successor of a removed queue.
+    pub fn follow_successors(&self, actions: &mut Option<v1::RuleActions>) {
+        let changes = actions.as_mut().and_then(|actions| actions.changes.as_mut());
+        if let Some(queue) = changes.and_then(|changes| changes.queue.as_mut())
+            && let Some((last, _)) = self.last_successor(queue)
+            && self.queue(&last).is_some()
+        {
+            *queue = last;
+        }
+    }
+
+    /// Follows the successors of a removed queue to one that exists, or that has none. Returns it with
+    /// the record that it has read, or `None` if `removed` still exists.
+    fn last_successor(&self, removed: &str) -> Option<(String, SettingsRecord)> {
+        if removed.is_empty() || self.queue(removed).is_some() {
+            return None;
+        }
+        let stored = self.control.get::<SettingsRecord>(SETTINGS_ID).ok()??.value;
+
+        // The bound ends a cycle of removed queues.
+        let mut queue = removed;
+        for _ in 0..stored.queue_successors.len() {
+            match stored.queue_successors.get(queue) {
+                Some(successor) if self.queue(queue).is_none() => queue = successor,
+                _ => break,
             }
         }
-        None
+        let last = queue.to_owned();
+        Some((last, stored))
     }
 }
 

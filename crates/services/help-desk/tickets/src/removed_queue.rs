@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, QueueTickets, Stored, Transaction, retry_on_conflict};
+use service_kit::{
+    CONTROL_GROUP, QueueTickets, Stored, Transaction, queue_config, retry_on_conflict,
+};
 use ticket_records::settings::SETTINGS_ID;
 
 use crate::Service;
@@ -45,6 +47,7 @@ impl QueueTickets for Service {
         successors: &BTreeMap<String, Option<String>>,
     ) -> Result<(), Refusal> {
         let store = &self.context.store;
+        let config = self.context.routing_config()?;
         retry_on_conflict!({
             let read = store.get::<SettingsRecord>(CONTROL_GROUP, SETTINGS_ID).await?;
             let before = Stored::or_defaults(read.clone()).value;
@@ -57,6 +60,14 @@ impl QueueTickets for Service {
                     }
                     None => record.queue_successors.remove(queue),
                 };
+
+                // The tickets of a queue with members were not for everyone, so a supervisor moves them.
+                let is_open =
+                    queue_config(&config, queue).is_some_and(|it| !it.staff.is_restricted());
+                record.drained_queues.retain(|drained| drained != queue);
+                if successor.is_none() && is_open {
+                    record.drained_queues.push(queue.clone());
+                }
             }
             if record == before {
                 return Ok(());

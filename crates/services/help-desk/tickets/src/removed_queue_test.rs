@@ -6,8 +6,11 @@ use service_kit::QueueTickets as _;
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE};
 use crate::node_test::{self, LEISURE, Node, TRAVEL, ticket};
+use crate::rules_test::rule;
 use crate::service_test::changes;
-use crate::v1::{GetTicketBacklogRequest, TicketStatus as Status};
+use crate::v1::{
+    GetTicketBacklogRequest, ListRulesRequest, RuleActions, RuleTrigger, TicketStatus as Status,
+};
 
 async fn create_in(fixture: &Fixture, queue: &str) -> String {
     let id = fixture.create(|_| {}).await;
@@ -49,6 +52,40 @@ async fn tickets_of_a_removed_queue_move_to_its_successor_while_they_are_active(
     name_successor(&fixture, LEISURE, TRAVEL).await;
     remove(&fixture, LEISURE).await;
     assert_eq!(fixture.move_to(&resolved, Status::Open).await.queue, TRAVEL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reopened_ticket_of_a_drained_queue_is_routed_as_a_new_one_unless_the_queue_had_members() {
+    let fixture = Fixture::start();
+    let default_queue = fixture.ticket(&fixture.create(|_| {}).await).await.queue;
+    let queues = [("open", default_queue.as_str()), ("listed", "listed")];
+    for (queue, expected) in queues {
+        fixture.edit_routing(|routing| {
+            let added = routing.queues.entry(queue.parse().unwrap()).or_default();
+            added.staff.members.extend((queue == "listed").then(|| GRACE.to_owned()));
+        });
+        let id = create_in(&fixture, queue).await;
+        fixture.move_to(&id, Status::Resolved).await;
+
+        fixture.service.set_successors(&BTreeMap::from([(queue.to_owned(), None)])).await.unwrap();
+        remove(&fixture, queue).await;
+        assert_eq!(fixture.move_to(&id, Status::Open).await.queue, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_moves_tickets_to_the_successor_of_its_removed_queue() {
+    let fixture = Fixture::start();
+    let moving = |actions: &mut RuleActions| {
+        actions.changes = changes(|changes| changes.queue = Some(FOREIGN_QUEUE.to_owned()));
+    };
+    fixture.set_rules(vec![rule("Move", RuleTrigger::Created, &[], moving)]).await.unwrap();
+    name_successor(&fixture, FOREIGN_QUEUE, LEISURE).await;
+    remove(&fixture, FOREIGN_QUEUE).await;
+
+    let id = fixture.create(|_| {}).await;
+    assert_eq!(fixture.ticket(&id).await.queue, LEISURE);
+    assert!(fixture.call("root", ListRulesRequest {}).await.unwrap().problems.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

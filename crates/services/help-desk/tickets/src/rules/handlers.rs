@@ -83,7 +83,8 @@ async fn list_rules(service: &Service) -> Result<v1::ListRulesResponse, Refusal>
     let Stored { value, revision } = Stored::or_defaults(read);
     let policy = service.policy()?;
     let mut response = v1::ListRulesResponse { revision, ..v1::ListRulesResponse::default() };
-    for rule in value.rules {
+    for mut rule in value.rules {
+        policy.follow_successors(&mut rule.actions);
         if let Err(refused) = check_rule(&policy, &mut rule.clone()) {
             response.problems.insert(rule.rule_id.clone(), refused.message);
         }
@@ -119,8 +120,13 @@ async fn set_rules(
 ) -> Result<v1::SetRulesResponse, Refusal> {
     let store = &service.context.store;
     let write = || async {
-        let stored = store.settings::<RulesRecord>(LIST_ID).await?.value.rules;
+        let mut stored = store.settings::<RulesRecord>(LIST_ID).await?.value.rules;
         let policy = service.policy()?;
+        // The client has read them in this form.
+        for rule in &mut stored {
+            policy.follow_successors(&mut rule.actions);
+        }
+
         let mut record = RulesRecord { rules: request.rules.clone() };
         for rule in &mut record.rules {
             if rule.rule_id.is_empty() {
@@ -239,7 +245,13 @@ async fn preview(
 }
 
 async fn stored_macros(service: &Service) -> Result<Stored<MacrosRecord>, Refusal> {
-    Ok(Stored::or_defaults(service.context.store.get_or_local::<MacrosRecord>(LIST_ID).await?))
+    let read = service.context.store.get_or_local::<MacrosRecord>(LIST_ID).await?;
+    let mut stored = Stored::or_defaults(read);
+    let policy = service.policy()?;
+    for listed in &mut stored.value.macros {
+        policy.follow_successors(&mut listed.actions);
+    }
+    Ok(stored)
 }
 
 async fn list_macros(
