@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use outbound::address_guard::AddressPolicy;
 use platform::Env;
+use platform::outbound::address_guard::AddressPolicy;
 use serde_json::{Value, json};
 use testkit::cluster::LocalCluster;
 use tokio::time::{Instant, sleep};
@@ -34,7 +34,9 @@ impl Admin {
     pub(crate) async fn new(env: &Env, cluster: &LocalCluster) -> anyhow::Result<Self> {
         Ok(Self {
             env: env.clone(),
-            http: outbound::http::client(env, "", "", AddressPolicy::Any).await?.build()?,
+            http: platform::outbound::http::client(env, "", "", AddressPolicy::Any)
+                .await?
+                .build()?,
             nodes: cluster.addresses(),
             token: cluster.token.clone(),
             patience: PATIENCE,

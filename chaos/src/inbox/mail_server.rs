@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use fake_mail::{Listeners, SentMail};
 use parking_lot::Mutex;
 use platform::{AbortOnDrop, Env};
+use service_testkit::fake_mail::{Listeners, SentMail};
 
 use super::log::{Log, MAILBOX, REPLY, Received, number_in};
 
 /// The IMAP and SMTP servers of one mailbox.
 pub(super) struct MailServer {
-    inner: fake_mail::MailServer,
+    inner: service_testkit::fake_mail::MailServer,
     /// The options that connect the `email` adapter to this server.
     pub(super) options: BTreeMap<&'static str, String>,
     pub(super) log: Mutex<Log>,
@@ -29,7 +29,7 @@ impl MailServer {
     ) -> anyhow::Result<(Arc<Self>, AbortOnDrop<()>)> {
         let listeners = Listeners::bind(&*env.network, ip).await?;
         let options = listeners.adapter_options(MAILBOX)?;
-        let inner = fake_mail::MailServer::default();
+        let inner = service_testkit::fake_mail::MailServer::default();
         for (number, mail) in log.mails.iter().enumerate() {
             inner.deliver(mail.render(number), false);
         }

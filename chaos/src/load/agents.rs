@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use cli_core::dialogue::Speaker;
+use cli_services::support::dialogue::Speaker;
 use client::{AgentLogin, AgentSessionEvent, AgentSessionHandle, api};
+use demo::scripted::{AgentScript, Assignment, ScriptedAgent};
 use parking_lot::Mutex;
-use scripted::{AgentScript, Assignment, ScriptedAgent};
 use sim::load::agents::{LoginCall, accept, reply, stale_reply};
 use sim::load::{ClientCtx, readers};
 use tokio::time::{Instant, sleep_until};

@@ -6,19 +6,18 @@
 
 use std::time::Duration;
 
-use cli_core::dialogue::Speaker;
+use cli_services::support::dialogue::Speaker;
 use client::ConversationEvent;
 use client::api::customer_transcript_item::Content;
 use client::api::{ConversationState, OpenResponse, conversation_change};
-use scripted::ScriptedCustomer;
+use demo::scripted::ScriptedCustomer;
 use serde_json::Value;
 use sim::checker::history::Outcome;
 use sim::load::customers::{SendOutcome, close, connect, open, open_request, send};
 use sim::load::{ClientCtx, readers};
 use tokio::time::sleep;
 
-use super::LoadSignals;
-use super::script;
+use super::{LoadSignals, script};
 
 /// Number of messages that a short-lived customer sends.
 const MESSAGES_PER_VISIT: usize = 3;

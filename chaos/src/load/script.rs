@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cli_core::dialogue::{self, Dialogue, Speaker};
+use cli_services::support::dialogue::{self, Dialogue, Speaker};
 use parking_lot::Mutex;
 
 /// Separates the two parts of a customer ID: the simulated client's name, and the visit number that
@@ -75,7 +75,7 @@ impl Scripts {
 
 #[cfg(test)]
 mod tests {
-    use cli_core::dialogue::Turn;
+    use cli_services::support::dialogue::Turn;
 
     use super::*;
 

@@ -1,5 +1,5 @@
 /** The English catalog, which has every text. */
-type Catalog = typeof import("../../../crates/services/service-kit/locales/en.json");
+type Catalog = typeof import("../../../crates/services/kit/locales/en.json");
 
 /** A part of the catalog that a page loads with one request. */
 type Namespace = Exclude<keyof Catalog, "languageName" | "server">;

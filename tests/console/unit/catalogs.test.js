@@ -10,7 +10,7 @@ import { shortNames } from "../../../crates/apps/console/ui/lib/lists.js";
 import { LISTS } from "../../../crates/apps/console/ui/lib/server.js";
 
 const PAGES = fileURLToPath(new URL("../../../crates/apps/console/ui/", import.meta.url));
-const LOCALES = new URL("../../../crates/services/service-kit/locales/", import.meta.url);
+const LOCALES = new URL("../../../crates/services/kit/locales/", import.meta.url);
 const PROTO = new URL("../../../proto/public/", import.meta.url);
 const PLURAL = /_(zero|one|two|few|many|other)$/;
 

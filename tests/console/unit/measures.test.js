@@ -9,7 +9,7 @@ import { OTHER_SECTIONS, SECTIONS, TERMS } from "../../../crates/apps/console/ui
 test("the sections list exactly the measures that each catalog defines", () => {
   const listed = [...Object.values({ ...SECTIONS, ...OTHER_SECTIONS }).flat(2), ...TERMS].sort();
   for (const language of ["en", "de", "zh-Hans", "zh-Hant"]) {
-    const file = new URL(`../../../crates/services/service-kit/locales/${language}.json`, import.meta.url);
+    const file = new URL(`../../../crates/services/kit/locales/${language}.json`, import.meta.url);
     const keys = Object.keys(JSON.parse(readFileSync(file)).staff.reports);
     for (const prefix of ["measure-", "definition-"]) {
       const defined = keys.filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length));

@@ -15,7 +15,7 @@ const SETTINGS = "crates/apps/console/ui/settings";
 const PAGES_MAX = 24;
 
 const read = (...path) => readFileSync(join(ROOT, ...path), "utf8");
-const textsIn = (language) => JSON.parse(read(`crates/services/service-kit/locales/${language}.json`)).staff;
+const textsIn = (language) => JSON.parse(read(`crates/services/kit/locales/${language}.json`)).staff;
 const sections = read(SETTINGS, "sections.js");
 
 /** Returns the English text that a translator of `sections.js` has for a key. */
@@ -88,7 +88,7 @@ test("the documents name only settings pages that exist", () => {
 
 test("every language of the console has all words of the search", () => {
   const keys = Object.keys(textsIn("en").settingsSearch);
-  for (const file of readdirSync(join(ROOT, "crates/services/service-kit/locales"))) {
+  for (const file of readdirSync(join(ROOT, "crates/services/kit/locales"))) {
     const texts = textsIn(file.replace(".json", ""));
     if (texts) assert.deepEqual(Object.keys(texts.settingsSearch).sort(), keys.toSorted(), file);
   }

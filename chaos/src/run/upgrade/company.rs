@@ -7,10 +7,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use fake_mail::{Listeners, MailServer};
 use parking_lot::Mutex;
 use platform::AbortOnDrop;
 use serde_json::{Value, json};
+use service_testkit::fake_mail::{Listeners, MailServer};
 use tokio::time::sleep;
 
 use super::answers::differences;

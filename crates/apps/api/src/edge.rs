@@ -5,16 +5,11 @@
 //! `ports::LeaderClient` finds the leader, and the handlers are in `cell-handlers`.
 
 mod agent;
-mod agent_fan_in;
-mod agent_identity;
-mod agent_stream;
 mod audited;
 pub(crate) mod calls;
 mod cluster;
 mod customer;
 mod customer_stream;
-mod delivered;
-mod explain_agent;
 mod inbound;
 pub mod merge_pages;
 mod page_tokens;
@@ -29,11 +24,11 @@ mod write_only;
 
 use std::sync::Arc;
 
-use cell_handlers::{CellLocator, StatsSource};
+use cell::handlers::{CellLocator, StatsSource};
 use platform::{Tracer, WallClock};
+use ports::requests::methods::{Handlers, MethodTable};
+use ports::requests::metrics::RpcMetrics;
 use ports::{ClusterAdmin, ClusterInfo, Consents, LeaderClient, NodeAdmin, RecordReplica};
-use requests::methods::{Handlers, MethodTable};
-use requests::metrics::RpcMetrics;
 
 pub use audited::CallAudit;
 pub use cluster::check_routing_config_offline;
@@ -102,7 +97,7 @@ impl Edge {
         ]);
         let mut table = MethodTable::default();
         table.add_local(local, self.clone());
-        table.add_routed(&cell_handlers::HANDLERS);
+        table.add_routed(&cell::handlers::HANDLERS);
 
         table
     }

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cell::router::{AgentPlans, parse_hours};
 use opening_hours::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
+use ports::requests::access::staff_scope::StaffScope;
+use ports::requests::limits;
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
-use requests::limits;
-use requests::staff_scope::StaffScope;
-use router::{AgentPlans, parse_hours};
-use time_units::HOUR_MS;
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
+use types::time_units::HOUR_MS;
 
 /// Maximum number of shift warnings for one routing configuration.
 const WARNINGS_MAX: usize = 100;
@@ -48,7 +48,7 @@ pub(crate) fn shifts(
     request: &ListShiftsRequest,
     scope: &StaffScope,
 ) -> ListShiftsResponse {
-    let roster = router::roster(&of.config);
+    let roster = cell::router::roster(&of.config);
     let mut listed = of.config.agents.iter().filter(|(name, profile)| {
         let is_planned =
             profile.shift.is_some() || plans.has_schedule(name) || profile.pool == Pool::Reserve;
@@ -128,7 +128,7 @@ fn shift_warnings(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine_requests::config_diff::parse;
+    use cell::requests::config_diff::parse;
 
     /// Replaces `from` with `to` in the sample configuration and returns the source line and
     /// message of the resulting error.

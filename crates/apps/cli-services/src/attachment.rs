@@ -5,19 +5,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use attachments::{ACCEPTED_FILES_MAX, SIZE_BYTES_MAX, v1 as api};
 use clap::Args;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::{CliConnection, Target};
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
+use files::{ACCEPTED_FILES_MAX, SIZE_BYTES_MAX, v1 as api};
 use reqwest::Method;
 use serde_json::Value;
 
 use crate::command::{Command, command, group, standalone, with_args};
+use crate::support::args::ConnectionArgs;
+use crate::support::connection::{CliConnection, Target};
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, render_table};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for a transfer. It exceeds the server's limit.
@@ -143,7 +143,7 @@ pub(crate) async fn transfer(
 }
 
 fn http_client(target: &Target, is_tls: bool) -> reqwest::Result<reqwest::Client> {
-    let builder = outbound::http::command_line_client()
+    let builder = platform::outbound::http::command_line_client()
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(TRANSFER_TIMEOUT);

@@ -8,16 +8,16 @@ mod widget;
 
 use channels::v1::{self as api, ChannelHealth, WebhookState};
 use clap::Args;
-use cli_core::args::{ConnectionArgs, parse_reason};
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{format_duration, new_table, or_dash, render_table};
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
 
 use self::report::{explain, problem_text, traffic_rows};
 use crate::command::{Command, command, group, printed, standalone, with_args};
+use crate::support::args::{ConnectionArgs, parse_reason};
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{format_duration, new_table, or_dash, render_table};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 pub(crate) const COMMAND: Command = group("channel")
     .about("Set up email, messengers and the chat widget, and check their health.")
@@ -68,7 +68,7 @@ pub fn table<'a>(channels: impl Iterator<Item = &'a api::Channel>, terminal: Ter
             health_label(channel.health(), terminal),
             format_timestamp(channel.since_wall_ms),
             or_dash(&channel.fallback_accounts.join(", ")),
-            or_dash(&cli_core::table::truncate(note, 60)),
+            or_dash(&crate::support::table::truncate(note, 60)),
         ]);
         problems.extend(channel.problem.iter().map(|problem| explain(&channel.account, problem)));
     }

@@ -19,11 +19,12 @@ use std::marker::PhantomData;
 use clap::builder::{Resettable, StyledStr};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
-use cli_core::args::ConnectionArgs;
-use cli_core::call::Running;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
 use proto_api::rpc::Rpc;
+
+use crate::support::args::ConnectionArgs;
+use crate::support::call::Running;
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
 
 /// Creates the client of a command.
 type Connect = fn(&ConnectionArgs) -> Result<CliConnection, CliError>;

@@ -7,15 +7,15 @@ mod selection;
 use std::time::Duration;
 
 use clap::Args;
-use cli_core::args::{ConnectionArgs, parse_reason};
-use cli_core::connection::{CliConnection, Target};
-use cli_core::error::{CliError, Exit};
-use cli_core::terminal::Terminal;
 use client::Options;
 use customers::v1 as api;
 
 use self::selection::SelectionArgs;
 use crate::command::{Command, command, group, standalone, with_args};
+use crate::support::args::{ConnectionArgs, parse_reason};
+use crate::support::connection::{CliConnection, Target};
+use crate::support::error::{CliError, Exit};
+use crate::support::terminal::Terminal;
 
 /// The time allowed for a call. An import or an export makes many round trips between sites.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,7 +65,7 @@ struct EraseArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    wait: crate::retention::purge::WaitArgs,
+    wait: crate::data::retention::purge::WaitArgs,
 }
 
 async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> {

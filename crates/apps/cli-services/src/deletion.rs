@@ -6,27 +6,28 @@
 
 use std::collections::BTreeSet;
 
+use admin::retention::v1::SetRetentionSettingsRequest;
+use admin::webhooks::v1::{
+    DeliveryCount, DiscardDeliveriesRequest, ListWebhooksRequest, RemoveWebhookRequest,
+    WebhookStatus,
+};
 use anyhow::Context as _;
-use cli_core::api::Confirming;
-use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
-use cli_core::table::{format_number, pluralize};
-use cli_core::terminal::Terminal;
 use client::Client;
 use customers::v1::{EraseCustomerRequest, ListCustomerMatchesRequest};
-use forecasting::v1::{GetForecastSettingsRequest, ImportForecastHistoryRequest};
 use proto_api::rpc::{Rpc, encode};
 use proto_api::v1::{
     AbandonCellRequest, ApplyRoutingConfigRequest, CheckRoutingConfigRequest,
     GetRoutingConfigRequest, RevertRoutingConfigRequest,
 };
-use retention::v1::SetRetentionSettingsRequest;
 use tickets::v1::{ListMacrosRequest, ListRulesRequest, SetMacrosRequest, SetRulesRequest};
-use webhooks::v1::{
-    DeliveryCount, DiscardDeliveriesRequest, ListWebhooksRequest, RemoveWebhookRequest,
-    WebhookStatus,
-};
-use workforce::v1::{CopyScheduleRequest, GenerateScheduleRequest, GetScheduleRequest};
+use workforce::forecasting::v1::{GetForecastSettingsRequest, ImportForecastHistoryRequest};
+use workforce::schedules::v1::{CopyScheduleRequest, GenerateScheduleRequest, GetScheduleRequest};
+
+use crate::support::api::Confirming;
+use crate::support::connection::CliConnection;
+use crate::support::error::CliError;
+use crate::support::table::{format_number, pluralize};
+use crate::support::terminal::Terminal;
 
 /// What to ask, or `None` if the call deletes nothing in bulk.
 pub(crate) type Question = Result<Option<String>, CliError>;
@@ -95,7 +96,7 @@ async fn question(client: &Client, path: &str, request: &[u8]) -> Question {
         }
         SetRetentionSettingsRequest::PATH => {
             let SetRetentionSettingsRequest { settings, .. } = decode(request)?;
-            crate::retention::shortened(client, settings.unwrap_or_default()).await
+            crate::data::retention::shortened(client, settings.unwrap_or_default()).await
         }
         SetRulesRequest::PATH => {
             let SetRulesRequest { rules: kept, .. } = decode(request)?;

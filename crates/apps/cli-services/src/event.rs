@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use admin::webhooks::v1::ListEventsRequest;
 use clap::{Args, value_parser};
-use cli_core::OutputFormat;
-use cli_core::args::{AddrArgs, ConnectionArgs};
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit, missing_cells_warning};
-use webhooks::v1::ListEventsRequest;
 
 use crate::command::{Command, command, standalone};
+use crate::support::OutputFormat;
+use crate::support::args::{AddrArgs, ConnectionArgs};
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit, missing_cells_warning};
 
 /// How long the server waits for an event, in milliseconds. It is well below the call timeout.
 const WAIT_MS: u32 = 2_000;
@@ -77,7 +77,7 @@ async fn tail(args: TailArgs) -> Result<Exit, CliError> {
             eprintln!("{line}");
         }
         for event in &page.events {
-            outln!("{}", webhooks::cloud_event(event));
+            outln!("{}", admin::webhooks::cloud_event(event));
             printed += 1;
             if limit == Some(printed) {
                 return Ok(Exit::Ok);

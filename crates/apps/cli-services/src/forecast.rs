@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use forecasting::v1 as api;
+use workforce::forecasting::v1 as api;
 
 use crate::command::{Command, command, group, standalone, with_args};
+use crate::support::OutputFormat;
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
 
 pub(crate) const COMMAND: Command = group("forecast")
     .about("Import history for forecasts, and compute how many agents are needed.")
@@ -83,9 +83,9 @@ struct CalculateArgs {
 async fn calculate(args: CalculateArgs) -> Result<(), CliError> {
     let CalculateArgs { per_hour, staffing, output } = args;
     let given = assumptions(&staffing);
-    let model =
-        forecasting::staffing_model(&given).map_err(|error| CliError::usage(error.message))?;
-    let handle_s = given.handle_s.unwrap_or(forecasting::DEFAULT_HANDLE_S);
+    let model = workforce::forecasting::staffing_model(&given)
+        .map_err(|error| CliError::usage(error.message))?;
+    let handle_s = given.handle_s.unwrap_or(workforce::forecasting::DEFAULT_HANDLE_S);
     if !(0.0..=200_000.0).contains(&per_hour) {
         return Err(CliError::usage("--per-hour must be from 0 to 200000"));
     }
@@ -134,8 +134,10 @@ struct EvaluateArgs {
 }
 
 async fn evaluate(args: EvaluateArgs) -> Result<(), CliError> {
-    let found =
-        forecasting::evaluate(&read(Some(&args.arrivals))?, &read(args.holidays.as_deref())?);
+    let found = workforce::forecasting::evaluate(
+        &read(Some(&args.arrivals))?,
+        &read(args.holidays.as_deref())?,
+    );
     let found = found.map_err(CliError::new)?;
     let json = serde_json::json!({
         "days": found.days,

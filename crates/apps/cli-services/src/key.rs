@@ -1,15 +1,15 @@
 //! `antiphon cluster key`: replaces the cluster key, and retires the older ones.
 
+use admin::cluster_keys::v1 as api;
 use clap::Args;
-use cli_core::args::IdempotencyArgs;
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::CliError;
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
-use cluster_keys::v1 as api;
 
 use crate::command::{Command, command, group, printed, with_args};
+use crate::support::args::IdempotencyArgs;
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::CliError;
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 pub(crate) const COMMAND: Command = group("key")
     .about("Rotate the cluster key, and retire the older ones.")

@@ -4,13 +4,14 @@ mod evaluate;
 mod files;
 
 use clap::Args;
-use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
-use cli_core::{OutputFormat, json};
 use client::Client;
-use knowledge::v1::{self as api, ArticleState};
+use self_service::knowledge::v1 as api;
+use self_service::knowledge::v1::ArticleState;
 
 use crate::command::{Command, command, group, standalone, with_args};
+use crate::support::connection::CliConnection;
+use crate::support::error::CliError;
+use crate::support::{OutputFormat, json};
 
 const PAGE_SIZE: u32 = 500;
 

@@ -4,32 +4,25 @@
 //! and `antiphon settings` cover the rest of the API.
 //!
 //! `command.rs` describes how to write one. The sections below list the commands, and `cli` puts each
-//! section into its command tree as a [`Parsed`]. This crate does not depend on `server`, so the two
-//! compile in parallel.
+//! section into its command tree as a [`Parsed`]. [`support`] has what all commands share.
 
 #[macro_use]
-extern crate cli_core;
+pub mod support;
 
-mod api_key;
 pub mod attachment;
-mod audit;
-pub mod backup;
 pub mod channel;
 mod command;
 mod customer;
-mod data_export;
+pub mod data;
 pub mod deletion;
 mod event;
-mod export;
 mod forecast;
-mod import;
 mod key;
 mod knowledge;
+mod people;
 mod report;
-mod retention;
 mod secret;
 mod spool;
-mod user;
 mod voice;
 mod webhook;
 
@@ -56,10 +49,10 @@ macro_rules! sections {
 sections! {
     /// The top-level commands.
     Services: [
-        user::COMMAND,
-        api_key::COMMAND,
+        people::user::COMMAND,
+        people::api_key::COMMAND,
         secret::COMMAND,
-        audit::COMMAND,
+        people::audit::COMMAND,
         channel::COMMAND,
         voice::COMMAND,
         webhook::COMMAND,
@@ -67,14 +60,14 @@ sections! {
         forecast::COMMAND,
         customer::COMMAND,
         knowledge::COMMAND,
-        retention::COMMAND,
-        import::COMMAND,
-        export::COMMAND,
+        data::retention::COMMAND,
+        data::import::COMMAND,
+        data::export::COMMAND,
     ];
     /// The subcommands of `antiphon cluster` for the cluster key and the spool.
     Cluster: [key::COMMAND, spool::COMMAND];
     /// The subcommands of `antiphon backup` that always call a cluster.
-    Backups: [backup::CONFIGURE, backup::CREATE, backup::ROTATE_KEY, backup::RESUME];
+    Backups: [data::backup::CONFIGURE, data::backup::CREATE, data::backup::ROTATE_KEY, data::backup::RESUME];
     /// The subcommand of `antiphon conversation` for its files.
     Attachments: [attachment::COMMAND];
 }

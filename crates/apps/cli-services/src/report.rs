@@ -3,19 +3,18 @@
 //! For real-time statistics, see `antiphon api GetWallboard`.
 
 use clap::{Args, ValueEnum, value_parser};
-use cli_core::args::{AddrArgs, IdempotencyArgs};
-use cli_core::connection::{CliConnection, connect};
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::labels::enum_label;
-use cli_core::prefix::{self, ResolveMode};
-use cli_core::table::{count_or_dash, new_table, or_dash, render_table};
-use cli_core::{OutputFormat, json};
-use reporting::format_value;
-use reporting::v1 as api;
+use reports::reporting::{format_value, v1 as api};
 
 use crate::command::{Command, command, printed, standalone, with_args};
-use crate::data_export;
+use crate::data::data_export;
+use crate::support::args::{AddrArgs, IdempotencyArgs};
+use crate::support::connection::{CliConnection, connect};
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit};
+use crate::support::labels::enum_label;
+use crate::support::prefix::{self, ResolveMode};
+use crate::support::table::{count_or_dash, new_table, or_dash, render_table};
+use crate::support::{OutputFormat, json};
 
 pub(crate) const COMMAND: Command = command("report", &standalone(report))
     .about(
@@ -157,7 +156,7 @@ fn conclude(missing_sites: &[String], gaps: &[api::ReportGap], has_sample: bool)
     if has_sample {
         eprintln!("note: the result includes sample data");
     }
-    let warnings = reporting::warnings(missing_sites, gaps);
+    let warnings = reports::reporting::warnings(missing_sites, gaps);
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }

@@ -4,13 +4,13 @@ use std::io::{IsTerminal as _, Read as _};
 
 use auth::v1;
 use clap::{Args, ValueEnum};
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, or_dash, render_table};
 
 use crate::command::{Command, command, group, printed, with_args};
-use crate::user;
+use crate::people::user;
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, or_dash, render_table};
 
 /// How much of stdin is read. It exceeds the server's limit, so a longer value is refused there
 /// instead of being truncated here.

@@ -8,16 +8,15 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
-use cli_core::table::{new_table, or_dash, render_table};
-use cli_core::terminal::Terminal;
 use client::CallError;
 use client::api::{self, ErrorReason};
 
 use crate::command::{Command, command, group, with_args};
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, or_dash, render_table};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 /// The maximum number of customers listed when a message ID is ambiguous.
 const MAX_CUSTOMERS_SHOWN: usize = 5;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use ::voice::v1 as api;
 use clap::Args;
-use cli_core::args::{ConnectionArgs, assign};
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::format_clock;
 
 use crate::command::{Command, command, group, with_args};
+use crate::support::args::{ConnectionArgs, assign};
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::format_clock;
 
 /// The time allowed for a call that waits for a model or Asterisk. It exceeds the server's limit.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use admin::webhooks::v1 as api;
 use clap::Args;
-use cli_core::args::IdempotencyArgs;
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
-use cli_core::table::{format_number, new_table, render_table};
-use cli_core::{OutputFormat, json};
 use tokio::time::Instant;
-use webhooks::v1 as api;
 
 use crate::command::{Command, command, group, printed, with_args};
 use crate::deletion;
 use crate::event::{self, EventTypeArgs};
+use crate::support::args::IdempotencyArgs;
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
+use crate::support::table::{format_number, new_table, render_table};
+use crate::support::{OutputFormat, json};
 
 /// How long a replay waits for the endpoint's backlog to shrink before it gives up.
 const REPLAY_STALL_MAX: Duration = Duration::from_secs(30);

@@ -4,28 +4,26 @@
 //! page. A status that a supervisor set is shown with the supervisor's name. Skills and capacity
 //! are defined in the routing configuration.
 
+mod shift;
 mod explain;
 mod watch;
 
-use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
-use cli_core::error::{self, CliError, Exit};
-use cli_core::json;
-use cli_core::prefix::{self, ResolveMode};
-use cli_core::table::{format_clock, format_number, new_table, or_dash, render_table};
-use cli_core::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use cli_services::support::connection::{CliConnection};
+use cli_services::support::error::{self, CliError, Exit};
+use cli_services::support::prefix::{self, ResolveMode};
+use cli_services::support::table::{format_clock, format_number, new_table, or_dash, render_table};
+use cli_services::support::terminal::{Terminal};
 use proto_api::v1::{self as api, LeaseState};
 
-use crate::args::{
-    AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSetArgs, AgentSignOutArgs,
-};
+use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSetArgs, AgentSignOutArgs};
 
 pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
         AgentCommand::List { site, conn } => {
             list(&CliConnection::from_args(&conn)?, &site, terminal).await
         }
-        AgentCommand::Shifts(args) => crate::shift::run(args).await,
+        AgentCommand::Shifts(args) => shift::run(args).await,
         AgentCommand::Show { name, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let name = prefix::agent(&conn, name, ResolveMode::Read).await?;
@@ -72,7 +70,7 @@ fn print_agent(response: api::GetAgentResponse, terminal: Terminal) {
     for conversation in &response.conversations {
         table.add_row([
             conversation.conversation_id.clone(),
-            cli_core::labels::state_label(conversation.state()).to_owned(),
+            cli_services::support::labels::state_label(conversation.state()).to_owned(),
             conversation.queue.clone(),
             conversation.customer.clone(),
             format_clock(conversation.age_ms),

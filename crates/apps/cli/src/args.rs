@@ -2,7 +2,7 @@
 //!
 //! The doc comments in this module and its submodules are the `--help` text and the source of the
 //! man pages. The services' commands are in `cli_services`, and the shared arguments are in
-//! `cli_core::args`. The node configuration file is defined in `server::config`.
+//! `cli_services::support::args`. The node configuration file is defined in `server::config`.
 
 mod agent;
 mod backup;
@@ -15,13 +15,13 @@ mod start;
 mod supervisor;
 mod tools;
 
-use std::path::PathBuf;
+use std::path::{PathBuf};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use cli_core::OutputFormat;
-use cli_core::api::ApiArgs;
-use cli_core::api::settings::SettingsCommand;
-use cli_core::args::{ConnectionArgs, parse_duration};
+use cli_services::support::{OutputFormat};
+use cli_services::support::api::{ApiArgs};
+use cli_services::support::api::settings::{SettingsCommand};
+use cli_services::support::args::{ConnectionArgs, parse_duration};
 use cli_services::{Attachments, Cluster, Parsed, Services};
 
 pub use self::backup::{
@@ -539,10 +539,10 @@ pub struct SearchArgs {
     pub days: Option<u32>,
     /// Include only conversations that ended at or after this UTC time, such as 2026-12-19 or
     /// 2026-12-19T08:30.
-    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp, conflicts_with = "days")]
+    #[arg(long, value_name = "TIME", value_parser = cli_services::support::date::parse_timestamp, conflicts_with = "days")]
     pub from: Option<u64>,
     /// Include only conversations that ended before this UTC time.
-    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_services::support::date::parse_timestamp)]
     pub to: Option<u64>,
     /// Include test traffic, such as that of `antiphon replay`.
     #[arg(long)]

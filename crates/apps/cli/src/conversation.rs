@@ -4,23 +4,20 @@
 //! missing transcript items. Supervisor actions are in `actions`. Replies to customers go through
 //! `antiphon api`.
 
+mod archive;
 mod actions;
 pub mod explain;
 
-use std::time::Duration;
+use std::time::{Duration};
 
-use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::labels::state_with_flags;
-use cli_core::output::sanitize;
-use cli_core::prefix::{self, ResolveMode};
-use cli_core::table::{
-    count_or_dash, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
-    truncate,
-};
-use cli_core::terminal::Terminal;
-use cli_core::{date, json};
+use cli_services::support::{OutputFormat, date, json};
+use cli_services::support::connection::{CliConnection};
+use cli_services::support::error::{CliError, Exit};
+use cli_services::support::labels::{state_with_flags};
+use cli_services::support::output::{sanitize};
+use cli_services::support::prefix::{self, ResolveMode};
+use cli_services::support::table::{count_or_dash, format_clock, format_duration, new_table, or_dash, pluralize, render_table, truncate};
+use cli_services::support::terminal::{Terminal};
 use client::api::{self, ConversationState};
 
 use crate::args::{ConversationArgs, ConversationCommand, StateArg};
@@ -53,7 +50,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             };
             conn.show(request, print_list).await
         }
-        ConversationCommand::Search(args) => crate::archive::search(args).await,
+        ConversationCommand::Search(args) => archive::search(args).await,
         ConversationCommand::Attachments(command) => command.run().await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;

@@ -20,10 +20,10 @@ mod settings;
 mod start;
 mod systemd;
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow};
 use std::path::{Path, PathBuf};
 
-use config::{Config, LayeredConfig};
+use platform::config::{Config, LayeredConfig};
 use platform::real::{Production, Threads};
 use server::{InitOptions, NodeError, TimingProfile};
 
@@ -37,9 +37,9 @@ pub use promote::promote;
 pub use recover::recover;
 pub use start::start;
 
-use cli_core::OutputFormat;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
+use cli_services::support::OutputFormat;
+use cli_services::support::error::{CliError, Exit};
+use cli_services::support::table::{new_table, render_table};
 
 use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, ServeArgs};
 use crate::local::settings::{ConfigLayers, PendingFile};
@@ -91,20 +91,20 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     }
     print_join_steps(&layered.config);
     let data = Path::new(&layered.config.node.data_dir);
-    let setup_token = production.block_on(offline::setup_token(&production.env(), data))?;
+    let setup_token = production.block_on(server::offline::setup_token(&production.env(), data))?;
     let console = layered.config.initial_address(layered.config.listen.api);
     eprintln!("to finish in a browser, open {console}/setup and enter the setup token below");
     eprintln!(
         "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
     );
-    print_recovery_key(&production.block_on(offline::first_recovery_key(&production.env(), data))?);
+    print_recovery_key(&production.block_on(server::offline::first_recovery_key(&production.env(), data))?);
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }
     Ok(Exit::Ok)
 }
 
-fn print_recovery_key(key: &::backup::RecoveryKey) {
+fn print_recovery_key(key: &admin::backup::RecoveryKey) {
     eprintln!("recovery key: {key}");
     eprintln!(
         "  store it outside the cluster now: it is not shown again, and no backup can be restored without it"
@@ -155,7 +155,7 @@ pub fn join(mut args: JoinArgs) -> Result<Exit, CliError> {
     args.node = settings::with_default_api_tls(args.node)?;
     let file = settings::config_path(&args.node);
     let mut overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
-    overrides.extend(args.token.map(|token| (config::JOIN_TOKEN_KEY.to_owned(), token)));
+    overrides.extend(args.token.map(|token| (platform::config::JOIN_TOKEN_KEY.to_owned(), token)));
     let layered = settings::load_new(&args.node, &overrides)?;
     let mut pending = PendingFile::prepare(&file, &layered)?;
     let data = PathBuf::from(&layered.config.node.data_dir);

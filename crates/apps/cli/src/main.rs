@@ -1,59 +1,40 @@
 //! The `antiphon` binary: the server and its command-line tools.
 //!
 //! Data goes to stdout, and progress and diagnostics go to stderr. Exit codes are defined in
-//! `cli_core::error`. `args` defines the command tree, and each command has its own module, here or
+//! `cli_services::support::error`. `args` defines the command tree, and each command has its own module, here or
 //! in `cli_services`. The commands in `local` run or inspect a node on this machine. Most others are
 //! API clients.
 
 #[macro_use]
-extern crate cli_core;
+extern crate cli_services;
 
-mod address;
+mod cluster;
 mod agent;
-mod archive;
 mod args;
-mod cell;
 mod context;
 mod conversation;
-mod drain;
-mod drill;
 #[cfg(test)]
 mod guides_test;
 mod help;
-mod intents;
-mod keys;
-mod layout;
 mod local;
-mod log;
 mod login;
 mod man;
-mod new_site;
-mod node;
 mod permissions;
-mod profile;
 mod queue;
 #[cfg(test)]
 mod reference_test;
 mod replay;
 mod routing;
-mod shift;
-mod site;
-mod status;
-mod support_bundle;
-mod upgrade;
 mod usage;
-mod verify;
-mod whatif;
 mod wrong_port;
 
-use std::process::ExitCode;
+use std::process::{ExitCode};
 
-use clap::FromArgMatches as _;
-use cli_core::OutputFormat;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::stdio;
-use cli_core::terminal::Terminal;
+use clap::{FromArgMatches as _};
+use cli_services::support::{OutputFormat, stdio};
+use cli_services::support::connection::{CliConnection};
+use cli_services::support::error::{CliError, Exit};
+use cli_services::support::terminal::{Terminal};
 
 use crate::args::{Cli, ClusterCommand, Command, ConfigCommand, RoutingCommand, RoutingConfigArgs};
 
@@ -125,9 +106,9 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Serve(args) => local::serve(args),
         Command::Join(args) => local::join(args),
         Command::Token(args) => match args.command {
-            args::TokenCommand::Join(args) => keys::join_token(&args),
-            args::TokenCommand::List(args) => run_as_client(keys::list_tokens(&args)),
-            args::TokenCommand::Revoke(args) => run_as_client(keys::revoke_token(&args)),
+            args::TokenCommand::Join(args) => cluster::keys::join_token(&args),
+            args::TokenCommand::List(args) => run_as_client(cluster::keys::list_tokens(&args)),
+            args::TokenCommand::Revoke(args) => run_as_client(cluster::keys::revoke_token(&args)),
             args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
         Command::Cluster(ClusterCommand::BootstrapSecret(args)) => local::bootstrap_secret(&args),
@@ -137,15 +118,15 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             local::promote(&args, terminal)
         }
         Command::Preflight(args) => local::check(args, terminal),
-        Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
+        Command::Verify(args) if args.data.is_some() => cluster::verify::run_on_directory(&args, terminal),
         Command::Config(args) => match args.command {
             ConfigCommand::Reload { node, conn } => {
-                run_as_client(log::reload(&CliConnection::from_args(&conn)?, node))
+                run_as_client(cluster::log::reload(&CliConnection::from_args(&conn)?, node))
             }
             command => local::config(command),
         },
         Command::Routing(RoutingConfigArgs { command: RoutingCommand::Whatif(args) }) => {
-            whatif::run(&args, terminal)
+            routing::whatif::run(&args, terminal)
         }
         Command::Completion(args) => man::completion(&args),
         Command::Man(args) => man::man(&args),
@@ -166,8 +147,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
     match command {
         Command::Status(args) => {
             let conn = CliConnection::from_args(&args.conn)?;
-            let exit = status::run(&conn, &args, terminal).await?;
-            address::learn_sites(&args.conn.nodes).await;
+            let exit = cluster::status::run(&conn, &args, terminal).await?;
+            cluster::address::learn_sites(&args.conn.nodes).await;
             Ok(exit)
         }
         Command::Login(args) => login::login(args).await,
@@ -175,15 +156,15 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Whoami(args) => login::whoami(args).await,
         Command::Context(args) => context::run(args),
         Command::Routing(args) => routing::run(args, terminal).await,
-        Command::Verify(args) => verify::run(&args, terminal).await,
+        Command::Verify(args) => cluster::verify::run(&args, terminal).await,
         Command::Queue(args) => queue::run(args, terminal).await,
         Command::Agent(args) => agent::run(args, terminal).await,
         Command::Conversation(args) => conversation::run(args, terminal).await,
-        Command::Site(args) => site::run(args, terminal).await,
-        Command::Node(args) => node::run(args, terminal).await,
+        Command::Site(args) => cluster::site::run(args, terminal).await,
+        Command::Node(args) => cluster::node::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
-        Command::Log(args) => log::run(args).await,
-        Command::SupportBundle(args) => support_bundle::run(args).await,
+        Command::Log(args) => cluster::log::run(args).await,
+        Command::SupportBundle(args) => cluster::support_bundle::run(args).await,
         Command::Version(args) => version(&args),
         Command::Cluster(command) => run_cluster_command(command, terminal).await,
         Command::Services(command) => command.run().await,
@@ -198,12 +179,12 @@ async fn run_cluster_command(
     terminal: Terminal,
 ) -> Result<Exit, CliError> {
     match command {
-        ClusterCommand::Address(args) => address::run(args).await,
-        ClusterCommand::Layout(args) => layout::run(args, terminal).await,
-        ClusterCommand::Drill(args) => drill::run(args, terminal).await,
-        ClusterCommand::Cell(args) => cell::run(args, terminal).await,
-        ClusterCommand::Profile(args) => profile::run(args.command).await,
-        ClusterCommand::Upgrade(args) => upgrade::run(args.command, terminal).await,
+        ClusterCommand::Address(args) => cluster::address::run(args).await,
+        ClusterCommand::Layout(args) => cluster::layout::run(args, terminal).await,
+        ClusterCommand::Drill(args) => cluster::drill::run(args, terminal).await,
+        ClusterCommand::Cell(args) => cluster::cell::run(args, terminal).await,
+        ClusterCommand::Profile(args) => cluster::profile::run(args.command).await,
+        ClusterCommand::Upgrade(args) => cluster::upgrade::run(args.command, terminal).await,
         ClusterCommand::Services(command) => command.run().await,
         ClusterCommand::BootstrapSecret(_) => Err(not_a_client()),
     }

@@ -4,9 +4,9 @@
 //! installs its output.
 
 use clap::{Command, CommandFactory as _};
-use clap_complete::Shell;
-use clap_mangen::Man;
-use cli_core::error::{CliError, Exit};
+use clap_complete::{Shell};
+use clap_mangen::{Man};
+use cli_services::support::error::{CliError, Exit};
 
 use crate::args::{Cli, CompletionArgs, ManArgs};
 
@@ -31,7 +31,7 @@ pub fn completion(args: &CompletionArgs) -> Result<Exit, CliError> {
 }
 
 fn completion_script(shell: Shell) -> Result<String, CliError> {
-    let mut program = cli_core::api::with_completions(Cli::command())?;
+    let mut program = cli_services::support::api::with_completions(Cli::command())?;
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut program, PROGRAM, &mut script);
     let script = String::from_utf8_lossy(&script).into_owned();

@@ -4,23 +4,24 @@
 //! overwrite each other. The cluster validates the configuration, except that `check` also works
 //! without one. Errors are printed with their line and column.
 
+mod intents;
+pub(crate) mod whatif;
 mod diff;
 mod history;
 mod removals;
 
-use std::io::Read as _;
+use std::io::{Read as _};
 use std::path::{Path, PathBuf};
 
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::{CliConnection, connect_without_retries};
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
-use cli_core::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use cli_services::support::args::{ConnectionArgs};
+use cli_services::support::connection::{CliConnection, connect_without_retries};
+use cli_services::support::error::{CliError, Exit};
+use cli_services::support::terminal::{Terminal};
 use client::api::{self, ErrorReason};
 use client::{CallError, REQUEST_ID, reason_name};
-use platform::WallClock as _;
-use platform::real::SystemClock;
+use platform::{WallClock as _};
+use platform::real::{SystemClock};
 
 use crate::args::{RemovalArgs, RoutingCommand, RoutingConfigArgs};
 
@@ -33,7 +34,7 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
         RoutingCommand::Diff { file, conn } => {
             diff::diff(&CliConnection::from_args(&conn)?, &file, terminal).await
         }
-        RoutingCommand::Intents(args) => crate::intents::run(args).await,
+        RoutingCommand::Intents(args) => intents::run(args).await,
         RoutingCommand::Whatif(_) => Err(crate::not_a_client()),
         RoutingCommand::History { conn } => {
             history::history(&CliConnection::from_args(&conn)?).await
@@ -358,7 +359,7 @@ mod tests {
     #[tokio::test]
     async fn check_works_without_a_cluster() {
         let conn = ConnectionArgs {
-            nodes: cli_core::args::AddrArgs {
+            nodes: cli_services::support::args::AddrArgs {
                 addr: vec!["127.0.0.1:1".to_owned()],
                 token: Some("unused".to_owned().into()),
                 ..Default::default()

@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use kit::hex;
+use kit::wording::locales;
 use rust_embed::{EmbeddedFile, RustEmbed};
-use service_kit::{hex, locales};
 use types::fingerprint::Fingerprint;
 
 use crate::texts::{self, Catalogs};

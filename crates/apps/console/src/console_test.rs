@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
-use proto_api::v1::Refusal;
-use service_kit::{
+use kit::{
     AddressBook, CONTROL_GROUP, PeerHandler, Registry, ServiceContext, Transaction, testing,
 };
-use ticket_model::v1::{ActorKind, MailHeaders, TicketEntry};
+use proto_api::v1::Refusal;
+use tickets::v1::{ActorKind, MailHeaders, TicketEntry};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
@@ -19,7 +19,7 @@ use crate::{Console, LocalNode, add_routes, register};
 
 fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
     let (mut context, memory) =
-        testing::context(platform::memory::env(1), config::Config::default());
+        testing::context(platform::memory::env(1), platform::config::Config::default());
     let cluster = testing::MemoryCluster::default();
     cluster.nodes.lock()[0].advertised = "http://127.0.0.1:7400".to_owned().into();
     context.cluster = Arc::new(cluster);
@@ -28,7 +28,7 @@ fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
 
 fn start_in(context: &ServiceContext, dev_credentials: bool) -> Arc<Console> {
     let mut registry = Registry::default();
-    let widgets = widget::register(context, &mut registry, watch::channel(None).1);
+    let widgets = contact::widget::register(context, &mut registry, watch::channel(None).1);
     let node = LocalNode { dev_credentials, control: Box::new(Arc::default) };
     register(context, &mut registry, node, widgets)
 }
@@ -120,7 +120,8 @@ impl PeerHandler for UpgradedNode {
 
 #[tokio::test]
 async fn asset_of_another_version_comes_from_a_node_that_runs_it() {
-    let (mut context, _) = testing::context(platform::memory::env(1), config::Config::default());
+    let (mut context, _) =
+        testing::context(platform::memory::env(1), platform::config::Config::default());
     let cluster = testing::MemoryCluster::default();
     cluster.nodes.lock().push(testing::reachable_node("iad-n1", "iad"));
     context.cluster = Arc::new(cluster);

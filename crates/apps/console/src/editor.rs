@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use codec::routing_toml::check_nesting;
 use opening_hours::{Hours, Zone};
+use ports::requests::errors::{field_invalid, internal};
+use ports::requests::{limits, validate};
 use proto_api::v1::Refusal;
-use requests::errors::{field_invalid, internal};
-use requests::{limits, validate};
 use serde_json::{Map, Value as Json};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 

@@ -31,7 +31,7 @@ fn edited(toml: &str, path: &str, value_json: &str) -> Result<String, Refusal> {
     }];
     let toml = toml.to_owned();
     let request = EditRoutingConfigRequest { toml, edits };
-    request.check_limits(requests::field_limits::check)?;
+    request.check_limits(ports::requests::field_limits::check)?;
     edit(&request).map(|response| response.toml)
 }
 

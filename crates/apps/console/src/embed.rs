@@ -5,8 +5,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kit::Addresses;
 use ring::digest::{SHA256, digest};
-use service_kit::Addresses;
 
 use crate::v1;
 

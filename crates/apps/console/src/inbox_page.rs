@@ -7,26 +7,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use assist::v1::{GetAssistOptionsRequest, ListTranslationsRequest};
 use channels::v1::GetDeliveryRequest;
-use customer_regions::v1::GetRegionCardRequest;
+use contact::widget::v1::GetVisitorDetailsRequest;
 use customers::v1::{GetCustomerRequest, GetCustomerResponse, IdentityKey};
-use desk::v1::{GetAnnotationsRequest, GetDeskSettingsRequest, ListCannedRepliesRequest};
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt as _, StreamExt as _, stream};
-use knowledge::v1::SearchArticlesRequest;
+use kit::principal;
+use ports::requests::errors::permission_denied;
 use proto_api::rpc::{Rpc, Schema};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::permission_denied;
-use service_kit::principal;
-use ticket_model::v1::{
+use reports::regions::v1::GetRegionCardRequest;
+use self_service::assist::v1::{GetAssistOptionsRequest, ListTranslationsRequest};
+use self_service::knowledge::v1::SearchArticlesRequest;
+use tickets::desk::v1::{GetAnnotationsRequest, GetDeskSettingsRequest, ListCannedRepliesRequest};
+use tickets::v1::{
     ActorKind, EntryKind, GetSignatureRequest, GetTicketMailRequest, GetTicketMailResponse,
     GetTicketRequest, GetTicketResponse, GetTicketSettingsRequest, ListMacrosRequest,
     ListTicketsRequest, ListTicketsResponse, Ticket, TicketEntry, TicketFilter, TicketOrder,
 };
 use tokio::time::{Instant, timeout_at};
-use widget::v1::GetVisitorDetailsRequest;
 
 use crate::{Console, v1};
 
@@ -45,17 +45,17 @@ const SUGGESTIONS_MAX: u32 = 3;
 
 /// The packages whose RPCs can be parts.
 static SCHEMAS: [&Schema; 8] = [
-    &assist::v1::SCHEMA,
+    &self_service::assist::v1::SCHEMA,
     &channels::v1::SCHEMA,
-    &customer_regions::v1::SCHEMA,
+    &reports::regions::v1::SCHEMA,
     &customers::v1::SCHEMA,
-    &desk::v1::SCHEMA,
-    &knowledge::v1::SCHEMA,
-    &ticket_model::v1::SCHEMA,
-    &widget::v1::SCHEMA,
+    &tickets::desk::v1::SCHEMA,
+    &self_service::knowledge::v1::SCHEMA,
+    &tickets::v1::SCHEMA,
+    &contact::widget::v1::SCHEMA,
 ];
 
-service_kit::declare_handlers!(|console: &Arc<Console>, request, call| {
+kit::declare_handlers!(|console: &Arc<Console>, request, call| {
     v1::GetInboxSettingsRequest => Ok(settings(Reader::new(console, call)).await),
     v1::ListViewRequest => list_view(Reader::new(console, call), request).await,
     v1::GetThreadRequest => Ok(thread(Reader::new(console, call), request).await),

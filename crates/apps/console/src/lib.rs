@@ -38,7 +38,7 @@ mod texts_test;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use service_kit::{PeerHandler, Registry, ServiceContext, SiteAddress};
+use kit::{PeerHandler, Registry, ServiceContext, SiteAddress};
 use topology::ControlState;
 use types::ids::SiteId;
 use widget::Widgets;
@@ -50,11 +50,16 @@ pub use self::packages::console::v1;
 /// The generated messages. The nesting matches the packages, because they refer to those of others.
 #[allow(clippy::single_component_path_imports, reason = "generated code uses these as paths")]
 mod packages {
-    use {assist, channels, customers, desk, knowledge, widget};
-    use {customer_regions as regions, ticket_model as tickets};
+    use channels;
+    use contact::widget;
+    use customers;
+    use reports::regions;
+    use self_service::{assist, knowledge};
+    use tickets::desk;
+    use tickets::model as tickets;
 
     pub(crate) mod console {
-        service_kit::include_messages!("antiphon.console");
+        kit::include_messages!("antiphon.console");
     }
 }
 
@@ -82,7 +87,7 @@ pub fn register(
     node: LocalNode,
     widgets: Arc<Widgets>,
 ) -> Arc<Console> {
-    service_kit::use_links!(registry, context.links, [channels, people]);
+    kit::use_links!(registry, context.links, [channels, people]);
     let console = Arc::new(Console {
         context: context.clone(),
         node,
@@ -95,7 +100,7 @@ pub fn register(
     console
 }
 
-service_kit::declare_handlers!(|console: &Arc<Console>, request, call| {
+kit::declare_handlers!(|console: &Arc<Console>, request, call| {
     v1::GetConsoleInfoRequest => Ok(console.info()),
     v1::GetEmbedCodeRequest => Ok(embed::code(&console.context.addresses(), &request.account)),
     v1::ListNamesRequest => names::list(console),

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use kit::{CONTROL_GROUP, Channels, DisplayName, Snapshot, Store, Transaction, group_name};
+use ports::requests::errors::field_invalid;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
-use service_kit::{CONTROL_GROUP, Channels, DisplayName, Snapshot, Store, Transaction, group_name};
 use topology::ControlState;
 use types::routing_config::RoutingConfig;
 
@@ -155,13 +155,13 @@ pub(crate) async fn set(
 
 #[cfg(test)]
 mod tests {
+    use kit::testing;
     use proto_api::v1::ErrorReason;
-    use service_kit::testing;
 
     use super::*;
 
     fn store() -> Store {
-        testing::context(platform::memory::env(1), config::Config::default()).0.store
+        testing::context(platform::memory::env(1), platform::config::Config::default()).0.store
     }
 
     async fn rename(store: &Store, step: u32, kind: NameKind, name: &str) -> Result<(), Refusal> {

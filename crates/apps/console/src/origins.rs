@@ -16,7 +16,7 @@ impl Console {
 
     /// Returns true if a page from `origin` may call the API with a request that is sent to `host`.
     pub fn allows_origin(&self, origin: &str, host: &str) -> bool {
-        let is_same_origin = config::is_origin(origin)
+        let is_same_origin = platform::config::is_origin(origin)
             && origin.split_once("://").is_some_and(|(_, own)| own.eq_ignore_ascii_case(host));
         // With DNS rebinding, any page can be same-origin. That gains it nothing unless the node
         // accepts well-known credentials.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use kit::PeerHandler;
+use ports::requests::errors::not_found;
 use proto_api::v1::Refusal;
-use requests::errors::not_found;
-use service_kit::PeerHandler;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 

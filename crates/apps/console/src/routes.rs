@@ -75,7 +75,7 @@ fn home(console: &Console, request: &Request) -> Response {
     if console.node.dev_credentials {
         page(console, "demo.html", None, request)
     } else {
-        service_kit::Redirect::to_path("/sign-in").into_response()
+        kit::Redirect::to_path("/sign-in").into_response()
     }
 }
 

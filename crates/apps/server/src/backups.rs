@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use backup::ReplicaState;
-use cells::CellHost;
-use control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
+use admin::backup::ReplicaState;
+use cluster::cells::CellHost;
+use cluster::control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
 use raft::{GroupHandle, RunningGroup};
 use tokio::time::{sleep, timeout};
 use topology::placement::has_replica;
@@ -42,7 +42,7 @@ async fn export(group: &RunningGroup, is_archived: impl Fn() -> bool) -> io::Res
 }
 
 #[async_trait::async_trait]
-impl backup::Replicas for LocalReplicas {
+impl admin::backup::Replicas for LocalReplicas {
     fn members(&self, group: u32) -> Vec<String> {
         let state = self.state.latest();
         let cell = state.cells.get(&CellId(group));
@@ -79,11 +79,11 @@ impl backup::Replicas for LocalReplicas {
     }
 
     fn is_purging(&self, node: &str) -> bool {
-        retention::is_purging(&service_kit::Snapshot(self.state.records()), node)
+        admin::retention::is_purging(&kit::Snapshot(self.state.records()), node)
     }
 
     fn lacks_space_to_purge(&self, node: &str) -> bool {
-        retention::lacks_space_to_purge(&service_kit::Snapshot(self.state.records()), node)
+        admin::retention::lacks_space_to_purge(&kit::Snapshot(self.state.records()), node)
     }
 
     async fn reach(&self, group: u32, position: u64) -> bool {

@@ -9,64 +9,64 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{AccessControl, Edge, EdgeDeps, StreamRegistry};
-use archive::NodeArchive;
-use bootstrap::NodeError;
-use cells::group_markers::{self, GroupStartContext};
-use cells::intake_hook::IntakeHookClient;
-use cells::leader_balancer::LeaderBalancer;
-use cells::quorum_probe::QuorumProbe;
-use cells::reads::ScopedClient;
-use cells::record_store::{ClusterRecords, ControlReplica};
-use cells::shard_map::{ControlShardMap, ControlSync};
-use cells::{CellHost, CellHostDeps};
-use config::{Config, LiveConfig};
-use control_plane::handler::ControlHandler;
-use control_plane::observations::PeerObservations;
-use control_plane::reconcile::{Reconciler, ReconcilerState};
-use control_plane::sites::SiteMonitor;
-use control_plane::watcher::{self, AdvertisedAddresses};
-use control_plane::{BootstrapSpec, Proposer};
-use control_state::{
+use cluster::archive::NodeArchive;
+use cluster::bootstrap::NodeError;
+use cluster::cells::group_markers::{self, GroupStartContext};
+use cluster::cells::intake_hook::IntakeHookClient;
+use cluster::cells::leader_balancer::LeaderBalancer;
+use cluster::cells::quorum_probe::QuorumProbe;
+use cluster::cells::reads::ScopedClient;
+use cluster::cells::record_store::{ClusterRecords, ControlReplica};
+use cluster::cells::shard_map::{ControlShardMap, ControlSync};
+use cluster::cells::{CellHost, CellHostDeps};
+use cluster::control_plane::handler::ControlHandler;
+use cluster::control_plane::observations::PeerObservations;
+use cluster::control_plane::reconcile::{Reconciler, ReconcilerState};
+use cluster::control_plane::sites::SiteMonitor;
+use cluster::control_plane::watcher::{self, AdvertisedAddresses};
+use cluster::control_plane::{BootstrapSpec, Proposer};
+use cluster::control_state::{
     CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, RoutingConfigWatch,
     control_machine,
 };
-use forward::connected_edges::{ConnectedEdges, EdgeLocation};
-use forward::discovery::Discovery;
-use forward::link::LinkIdentity;
-use forward::route::IsCurrent;
-use forward::serve::ForwardHandler;
-use forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
+use cluster::forward::connected_edges::{ConnectedEdges, EdgeLocation};
+use cluster::forward::discovery::Discovery;
+use cluster::forward::link::LinkIdentity;
+use cluster::forward::route::IsCurrent;
+use cluster::forward::serve::ForwardHandler;
+use cluster::forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
+use cluster::node_admin::clock::ClusterClock;
+use cluster::node_admin::drill::DrillRegistry;
+use cluster::node_admin::isolation::NetworkIsolation;
+use cluster::node_admin::{LocalNodeAdmin, NodeAdminDeps};
+use cluster::spool::{Spool, SpoolDeps};
+use cluster::status::cluster::{ClusterView, NodeRealtimeStats};
+use cluster::status::metrics::{MetricsCollector, NodeLabels};
+use cluster::status::probes::readiness::{ReadinessMonitor, ReadinessState};
+use cluster::status::{NodeStatus, StatusAggregator};
+use cluster::verify::live::{LocalVerification, VerifyJobs, VerifySources};
+use kit::{ServiceContext, Store, Vault};
 use listener::{
     Health, ListenAddresses, ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSet,
 };
-use node_admin::clock::ClusterClock;
-use node_admin::drill::DrillRegistry;
-use node_admin::isolation::NetworkIsolation;
-use node_admin::{LocalNodeAdmin, NodeAdminDeps};
+use platform::config::{Config, LiveConfig};
+use platform::telemetry::http_admin;
+use platform::telemetry::log::LogHandles;
+use platform::telemetry::traces::Telemetry;
 use platform::{ConnPurpose, Env, Listener};
 use ports::Group;
+use ports::requests::methods::MethodTable;
+use ports::requests::metrics::RpcMetrics;
 use raft::{
     Directory, GroupHandle, GroupSpec, Host, Member, PeerDialer, Profile, RollbackGuard,
     SpliceHandler,
 };
-use requests::methods::MethodTable;
-use requests::metrics::RpcMetrics;
-use service_kit::{ServiceContext, Store, Vault};
-use spool::{Spool, SpoolDeps};
-use status::cluster::{ClusterView, NodeRealtimeStats};
-use status::metrics::{MetricsCollector, NodeLabels};
-use status::readiness::{ReadinessMonitor, ReadinessState};
-use status::{NodeStatus, StatusAggregator};
 use storage::GroupId;
-use telemetry::http_admin;
-use telemetry::log::LogHandles;
-use telemetry::traces::Telemetry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 use types::ids::{NodeId, SiteId};
-use verify::live::{LocalVerification, VerifyJobs, VerifySources};
 
 use crate::drain;
 use crate::keys::ConnectedKeys;
@@ -199,8 +199,8 @@ struct NodeServices {
     /// Carries the calls of the edge and the services.
     scoped_client: Arc<ScopedClient>,
     control_sync: ControlSync,
-    site_uses: service_kit::SiteUses,
-    queue_tickets: control_plane::QueueTicketsSlot,
+    site_uses: kit::SiteUses,
+    queue_tickets: cluster::control_plane::QueueTicketsSlot,
 }
 
 /// Dependencies that the enclosing process supplies to a node.
@@ -212,7 +212,7 @@ pub(crate) struct NodeDeps {
     /// The clock behind `env.clock`.
     pub(crate) clock: Arc<ClusterClock>,
     /// The expiry of the API certificate.
-    pub(crate) certificate: Arc<bootstrap::api_tls::CertificateExpiry>,
+    pub(crate) certificate: Arc<cluster::bootstrap::api_tls::CertificateExpiry>,
     /// The API port's certificates, if the node obtains them by ACME.
     pub(crate) acme_tls: Option<listener::ApiTls>,
     /// The time at which node startup began.
@@ -274,8 +274,8 @@ fn services(
     let cells = build_cells(build, &control_sync, &forwarder, &connected_edges);
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
-    let site_uses = service_kit::SiteUses::default();
-    let queue_tickets = control_plane::QueueTicketsSlot::default();
+    let site_uses = kit::SiteUses::default();
+    let queue_tickets = cluster::control_plane::QueueTicketsSlot::default();
     let handler = ControlHandler {
         proposer: proposer.clone(),
         cells: cells.clone(),
@@ -284,8 +284,8 @@ fn services(
         queue_tickets: queue_tickets.clone(),
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
-    let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
-    let streams = StreamRegistry::new(requests::limits::client_streams(connections));
+    let connections = ports::requests::limits::client_connections(0, env.usage.memory_max_bytes());
+    let streams = StreamRegistry::new(ports::requests::limits::client_streams(connections));
     let spool = spool(build, &forwarder, &cells);
     let scoped_client = ScopedClient::start(Arc::new(spool.clone()), &cells);
     let drills = DrillRegistry::default();
@@ -304,9 +304,9 @@ fn services(
         wal: storage.wal.clone(),
         guard: storage.guard.clone(),
         observations: PeerObservations::default(),
-        control_lag: status::ControlLag::default(),
+        control_lag: cluster::status::ControlLag::default(),
         clock: deps.clock.clone(),
-        stalls: status::Stalls::default(),
+        stalls: cluster::status::Stalls::default(),
         problems: ports::Problems::default(),
         spool: spool.clone(),
         drills,
@@ -415,7 +415,10 @@ fn build_cells(
 
 /// Returns what this node advertises in place of the `configured` address, which may be a name that all
 /// sites share.
-fn own_address(context: &ServiceContext, configured: &str) -> forward::discovery::OwnAddress {
+fn own_address(
+    context: &ServiceContext,
+    configured: &str,
+) -> cluster::forward::discovery::OwnAddress {
     let (context, configured) = (context.clone(), configured.to_owned());
     Arc::new(move || {
         let own = context.addresses().unshared(&context.site, &configured);
@@ -491,11 +494,11 @@ fn service_context(
     ));
     let context = ServiceContext {
         env: env.clone(),
-        api: service_kit::ApiClient::default(),
+        api: kit::ApiClient::default(),
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
-        links: service_kit::Links { site_uses: inner.site_uses.clone(), ..Default::default() },
+        links: kit::Links { site_uses: inner.site_uses.clone(), ..Default::default() },
         peers: cluster.clone(),
         problems: inner.node_status.problems.clone(),
         cluster: cluster.clone(),
@@ -504,7 +507,7 @@ fn service_context(
         node_name: storage.identity.node_name.clone(),
         data_dir: storage.dir.clone(),
         config,
-        sends: service_kit::SendsInFlight::default(),
+        sends: kit::SendsInFlight::default(),
         stop: stop.clone(),
     };
     (context, cluster)
@@ -535,7 +538,7 @@ struct ClientServices {
     health: Health,
     api: Server,
     rpc: Arc<RpcMetrics>,
-    dispatchers: [Arc<dyn service_kit::Dispatcher>; 2],
+    dispatchers: [Arc<dyn kit::Dispatcher>; 2],
 }
 
 async fn serve_clients(
@@ -676,7 +679,7 @@ fn serve_admin(
     let node_status = &inner.node_status;
     let metrics = MetricsCollector {
         status: node_status.clone(),
-        registry: status::metrics::registry(
+        registry: cluster::status::metrics::registry(
             features.metrics.clone(),
             node_status,
             &rpc,
@@ -996,7 +999,10 @@ async fn apply_config_changes(
 /// Returns the client connection limits from the configuration and the process's memory limit.
 fn connection_limits(config: &Config, memory_bytes: Option<u64>) -> RuntimeLimits {
     RuntimeLimits {
-        connections: requests::limits::client_connections(config.limits.connections, memory_bytes),
+        connections: ports::requests::limits::client_connections(
+            config.limits.connections,
+            memory_bytes,
+        ),
         max_age: Some(Duration::from_secs(config.limits.connection_age_s)),
     }
 }
@@ -1005,7 +1011,7 @@ fn connection_limits(config: &Config, memory_bytes: Option<u64>) -> RuntimeLimit
 fn method_table(edge: &Edge, features: &Services) -> MethodTable {
     let mut methods = edge.method_table();
     methods.extend(&features.methods);
-    methods.add_routed(&control_plane::handler::HANDLERS);
-    methods.add_routed(&node_admin::HANDLERS);
+    methods.add_routed(&cluster::control_plane::handler::HANDLERS);
+    methods.add_routed(&cluster::node_admin::HANDLERS);
     methods
 }

@@ -10,18 +10,18 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bootstrap::{InitOptions, NodeError, init};
 use channel_adapter::AdapterFactory;
-use config::{
+use cluster::bootstrap::{InitOptions, NodeError, init};
+use cluster::node_admin::ProcessHandles;
+use futures::future::{join_all, select_all, try_join_all};
+use platform::Env;
+use platform::config::{
     API_PORT, AttachmentsConfig, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig,
     WebhooksConfig,
 };
-use futures::future::{join_all, select_all, try_join_all};
-use node_admin::ProcessHandles;
-use platform::Env;
 use platform::memory::MemoryIndexes;
+use platform::telemetry::log::LogContext;
 use storage::archive::ArchiveOptions;
-use telemetry::log::LogContext;
 use topology::ControlState;
 use tracing::Instrument;
 

@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cells::leader_balancer::transfer_to_successor;
-use control_state::{CONTROL_NAME, ControlStateWatch};
-use forward::Forwarder;
+use cluster::cells::leader_balancer::transfer_to_successor;
+use cluster::control_state::{CONTROL_NAME, ControlStateWatch};
+use cluster::forward::Forwarder;
 use futures::future::join_all;
 use listener::Server;
 use ports::{Group, StateMachine, TransferLeadershipError};
@@ -105,7 +105,7 @@ impl RunningNode {
 }
 
 /// Moves clients to other nodes whenever an operator drains this node, until `stop` is canceled.
-/// `cells::leader_balancer` transfers its leaderships.
+/// `cluster::cells::leader_balancer` transfers its leaderships.
 pub(crate) async fn watch_operator_drains(
     node: Arc<RunningNode>,
     control: ControlStateWatch,

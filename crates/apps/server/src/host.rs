@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cells::group_markers::started_groups;
-use config::Config;
-use control_state::CONTROL_GROUP;
+use cluster::cells::group_markers::started_groups;
+use cluster::control_state::CONTROL_GROUP;
+use platform::config::Config;
 use platform::{Env, ProxySettings};
 
 /// Returns a warning if the memory is too small for the replicas in the data directory.
@@ -23,7 +23,7 @@ pub(crate) async fn prepare(config: &Config, env: Env) -> Env {
     }
     let checks_addresses = config.outbound.proxy_checks_addresses;
     // An unusable value is reported as a problem once the node runs.
-    for proxy in outbound::proxy::addresses(&env.proxy).unwrap_or_default() {
+    for proxy in platform::outbound::proxy::addresses(&env.proxy).unwrap_or_default() {
         tracing::info!(proxy, checks_addresses, "connections to external services use a proxy");
     }
     let proxy = ProxySettings { checks_addresses, ..ProxySettings::clone(&env.proxy) };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use acd::Cell;
 use acd::command::{Command, Entry};
 use bytes::Bytes;
-use control_state::CONTROL_GROUP;
+use cluster::control_state::CONTROL_GROUP;
 use ports::{Group, GroupStatus, Halt, Leadership};
 use proto_internal::raft::v1::ForwardCall;
 use raft::{ReplicaProgress, decode_command};

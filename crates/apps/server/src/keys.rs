@@ -4,23 +4,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::cluster_keys::{KeyHost, Member};
 use async_trait::async_trait;
-use bootstrap::NodeKeys;
-use cluster_keys::{KeyHost, Member};
-use control_state::{CONTROL_GROUP, ControlStateWatch};
-use forward::Forwarder;
-use forward::serve::PeerKeys;
-use keyring::{Key, KeyId, Keyring};
+use cluster::bootstrap::NodeKeys;
+use cluster::control_state::{CONTROL_GROUP, ControlStateWatch};
+use cluster::forward::Forwarder;
+use cluster::forward::serve::PeerKeys;
+use kit::ServiceContext;
 use platform::PublicKey;
+use platform::keyring::{Key, KeyId, Keyring};
+use ports::requests::errors;
+use ports::requests::limits::SHORT_BYTES_MAX;
 use ports::{AuditEvent, AuditLog};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{
     FetchKeysRequest, FetchKeysResponse, JoinRequest, JoinResponse, StoreKeyRequest,
     StoreKeyResponse,
 };
-use requests::errors;
-use requests::limits::SHORT_BYTES_MAX;
-use service_kit::ServiceContext;
 use tokio::sync::SetOnce;
 
 /// Timeout for sending a key to one member, or for fetching its keys.
@@ -69,7 +69,7 @@ impl ConnectedKeys {
 #[async_trait]
 impl KeyHost for ConnectedKeys {
     fn new_token_id(&self) -> u64 {
-        bootstrap::token::new_id(&self.context.env.random)
+        cluster::bootstrap::token::new_id(&self.context.env.random)
     }
 
     fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
@@ -83,7 +83,7 @@ impl KeyHost for ConnectedKeys {
     }
 
     async fn files_to_copy(&self) -> Option<u64> {
-        attachments::files_to_copy(&self.context).await
+        files::files_to_copy(&self.context).await
     }
 
     fn members(&self) -> Vec<Member> {
@@ -146,7 +146,7 @@ impl PeerKeys for ConnectedKeys {
         let verified_with = keyring.oldest_accepted()..=keyring.active();
         self.keys.authorize(request, &self.control.latest())?;
         // A node that is behind would accept a retired token, or hand out an outdated key.
-        let recorded = cluster_keys::accepted_keys(&self.context.store).await?;
+        let recorded = admin::cluster_keys::accepted_keys(&self.context.store).await?;
         if recorded.start() > verified_with.start() || recorded.end() > verified_with.end() {
             return Err(errors::forming("this node's copy of the cluster key"));
         }
@@ -159,7 +159,8 @@ impl PeerKeys for ConnectedKeys {
         }
 
         let staff = auth::staff_directory(&self.context);
-        match cluster_keys::check_not_revoked(&self.context, &*staff, request.token_id).await {
+        match admin::cluster_keys::check_not_revoked(&self.context, &*staff, request.token_id).await
+        {
             // A member needs no token, so it may also repeat its join with one that has ended.
             Err(_) if self.control.latest().has_member_key(&request.site, &request.public_key) => {
                 request.token_id = 0;
@@ -182,12 +183,12 @@ impl PeerKeys for ConnectedKeys {
         }
 
         // Under the token's creator, the join shows up among all else that this admin has done.
-        let creator = cluster_keys::creator_of(&self.context, request.token_id).await;
+        let creator = admin::cluster_keys::creator_of(&self.context, request.token_id).await;
         let creator = creator.unwrap_or_else(|corrupt| {
             tracing::warn!(corrupt.message, "cannot tell who created a join token");
             None
         });
-        let short = |text: &str| service_kit::truncate(text, SHORT_BYTES_MAX).to_owned();
+        let short = |text: &str| kit::truncate(text, SHORT_BYTES_MAX).to_owned();
         let mut details = vec![
             ("site".to_owned(), short(&request.site)),
             ("peer_address".to_owned(), short(&request.peer_address)),

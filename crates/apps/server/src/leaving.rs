@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bootstrap::{NodeError, site_names, two_sites};
-use control_plane::Handover;
+use cluster::bootstrap::{NodeError, site_names, two_sites};
+use cluster::control_plane::Handover;
+use kit::{ServiceContext, SiteUses, Snapshot};
 use platform::Env;
-use service_kit::{ServiceContext, SiteUses, Snapshot};
 use types::ids::NodeId;
 
 use crate::start::RunningNode;
@@ -54,17 +54,17 @@ fn removal(node: &RunningNode, dir: String) -> NodeError {
 }
 
 /// Returns the check of the settings that the services declare in `declared`.
-pub(crate) fn site_uses(declared: SiteUses) -> control_plane::SiteUses {
+pub(crate) fn site_uses(declared: SiteUses) -> cluster::control_plane::SiteUses {
     Arc::new(move |control: records::Records, site: &str, nodes: &[String]| {
         let control = Snapshot(control);
-        Ok([backup::uses_of_nodes(&control, nodes)?, declared.of(&control, site)?].concat())
+        Ok([admin::backup::uses_of_nodes(&control, nodes)?, declared.of(&control, site)?].concat())
     })
 }
 
 /// Returns the state of the files and the sends of the leaving node with this name.
 pub(crate) async fn handover(services: ServiceContext, name: String) -> Handover {
     let files = &services.links.stored_files;
-    match attachments::has_handed_over(&services, &name).await {
+    match files::has_handed_over(&services, &name).await {
         Some(true) => Handover::Done,
         Some(false) => Handover::InProgress,
         None if files.get().is_ok_and(|files| !files.depend_on(&name)) => Handover::Dispensable,

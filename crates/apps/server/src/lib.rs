@@ -12,61 +12,51 @@
 //! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
 //! The components are in the crates under `crates/node`, and the client API is in `api`.
 
-#[cfg(test)]
-mod audit_test;
 mod backups;
 mod builder;
 #[cfg(test)]
-mod console_reference_test;
+mod contracts_test;
 pub mod dev;
 mod drain;
-#[cfg(test)]
-mod golden_records_test;
 mod host;
 mod introspect;
 mod keys;
 mod leaving;
 mod local_cluster;
 mod metrics;
-#[cfg(test)]
-mod paging_test;
+pub mod offline;
 mod placement;
+pub mod public_schemas;
 mod purge;
-#[cfg(test)]
-mod reference_test;
 mod replica_repair;
-#[cfg(test)]
-mod resident_kinds_test;
 mod restart_check;
 mod services;
 mod start;
-#[cfg(test)]
-mod writes_test;
 
 pub use api::edge::check_routing_config_offline;
-pub use bootstrap::data_format::check as check_data_format;
-pub use bootstrap::probe::{PortKind, identify_port};
-pub use bootstrap::recover::{
+pub use cluster::bootstrap::data_format::check as check_data_format;
+pub use cluster::bootstrap::probe::{PortKind, identify_port};
+pub use cluster::bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, Survivor, plan_recovery, recover,
 };
-pub use bootstrap::replace::PEERS_FILE;
-pub use bootstrap::secret::BootstrapSecret;
-pub use bootstrap::site_names::{SITE_NAMES_FILE, renamed_site};
-pub use bootstrap::stored_groups::check_stored_groups;
-pub use bootstrap::token::JoinTokens;
-pub use bootstrap::two_sites::{TwoSites, wait_until_stopped};
-pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, enroll, init};
-pub use control_state::CONTROL_NAME;
-pub use host::memory_shortage;
-pub use introspect::{NodeInspector, ReplicaObservation};
-pub use metrics::{reference as metrics_reference, table as metrics_table};
-pub use node_admin::ProcessHandles;
-pub use spool::SpoolStore;
-pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};
-pub use status::timing_profiles;
-pub use topology::command::TimingProfile;
-pub use verify::{
+pub use cluster::bootstrap::replace::PEERS_FILE;
+pub use cluster::bootstrap::secret::BootstrapSecret;
+pub use cluster::bootstrap::site_names::{SITE_NAMES_FILE, renamed_site};
+pub use cluster::bootstrap::stored_groups::check_stored_groups;
+pub use cluster::bootstrap::token::JoinTokens;
+pub use cluster::bootstrap::two_sites::{TwoSites, wait_until_stopped};
+pub use cluster::bootstrap::{InitOptions, NodeError, check_recorded_conflict, enroll, init};
+pub use cluster::control_state::CONTROL_NAME;
+pub use cluster::node_admin::ProcessHandles;
+pub use cluster::spool::SpoolStore;
+pub use cluster::status::timing_profiles;
+pub use cluster::verify::{
     DataDirectory, DirectoryReport, JournalGroupSummary, JournalReport, JournalViolation,
     ReplayResult, ReplayStats, RuleViolation, Verifier, VerifyError, VerifyReport,
     verify_directory,
 };
+pub use host::memory_shortage;
+pub use introspect::{NodeInspector, ReplicaObservation};
+pub use metrics::{reference as metrics_reference, table as metrics_table};
+pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};
+pub use topology::command::TimingProfile;

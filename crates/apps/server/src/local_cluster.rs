@@ -3,22 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acd::refusal::Refusal as AcdRefusal;
+use acd::command::refusal::Refusal as AcdRefusal;
 use bytes::Bytes;
-use cell_handlers::CellLocator as _;
-use cells::shard_map::ControlShardMap;
-use config::Config;
-use control_state::ControlStateWatch;
-use engine_requests::acd_refusal;
-use forward::Forwarder;
+use cell::handlers::CellLocator as _;
+use cell::requests::acd_refusal;
+use cluster::cells::shard_map::ControlShardMap;
+use cluster::control_state::ControlStateWatch;
+use cluster::forward::Forwarder;
+use kit::{ClusterNode, ClusterView, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
+use platform::config::Config;
+use ports::requests::errors::{RefusalExt as _, internal, refusal};
+use ports::requests::limits::RETRY_BUSY_MS;
 use ports::{CallResult, NodeAdmin};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, internal, refusal};
-use requests::limits::RETRY_BUSY_MS;
-use service_kit::{
-    ClusterNode, ClusterView, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
-};
 use tokio::sync::watch;
 use types::ids::{AccountId, CellId, MachineVersion, NodeId};
 use types::routing_config::{Residency, RoutingConfig};
@@ -88,7 +86,7 @@ impl ClusterView for LocalCluster {
         let state = self.control.latest();
         let cells = Vec::from_iter(state.cells_to_search(account).iter().map(|cell| cell.0));
         if cells.is_empty() {
-            return Err(requests::errors::forming("the first cell"));
+            return Err(ports::requests::errors::forming("the first cell"));
         }
         Ok(cells)
     }
@@ -126,9 +124,9 @@ impl ClusterView for LocalCluster {
             is_drained: state.drained(id).is_some(),
             is_leaving: !node.is_active(),
             role: match &standby {
-                Some((_, holder)) if *holder == id => service_kit::NodeRole::Copy,
-                Some((site, _)) if *site == node.site => service_kit::NodeRole::Spare,
-                _ => service_kit::NodeRole::Regular,
+                Some((_, holder)) if *holder == id => kit::NodeRole::Copy,
+                Some((site, _)) if *site == node.site => kit::NodeRole::Spare,
+                _ => kit::NodeRole::Regular,
             },
         });
         let mut nodes: Vec<_> = members.collect();
@@ -203,6 +201,6 @@ impl NodeAdmin for NodeMethods {
         let handling = self.services.handle(method, call.payload.clone());
         let deadline = Duration::from_millis(call.deadline_ms);
         let result = tokio::time::timeout(deadline, handling).await;
-        result.unwrap_or_else(|_| Err(requests::errors::outcome_unknown()))
+        result.unwrap_or_else(|_| Err(ports::requests::errors::outcome_unknown()))
     }
 }

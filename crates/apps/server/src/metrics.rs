@@ -5,36 +5,35 @@ mod deploy_test;
 #[cfg(test)]
 mod table_test;
 
-use service_kit::Runner;
-use status::metrics::MetricsCollector;
-use telemetry::metrics::MetricDesc;
-
-use bootstrap::api_tls::{self, CertificateExpiry};
+use cluster::bootstrap::api_tls::{self, CertificateExpiry};
+use cluster::status::metrics::MetricsCollector;
+use kit::Runner;
+use platform::telemetry::metrics::MetricDesc;
 
 /// The metrics that the API port and each service crate declare.
 const SERVICE_METRICS: &[&[MetricDesc]] = &[
     api_tls::METRICS,
-    cells::reads::METRICS,
-    service_kit::METRICS,
-    assist::METRICS,
-    attachments::METRICS,
-    audit::METRICS,
-    backup::METRICS,
-    bots::METRICS,
+    cluster::cells::reads::METRICS,
+    kit::METRICS,
+    self_service::assist::METRICS,
+    files::METRICS,
+    admin::audit::METRICS,
+    admin::backup::METRICS,
+    self_service::bots::METRICS,
     channels::METRICS,
-    retention::METRICS,
+    admin::retention::METRICS,
     voice::METRICS,
-    webhooks::METRICS,
+    admin::webhooks::METRICS,
 ];
 
 /// Returns every metric that a node exports.
 pub fn table() -> Vec<MetricDesc> {
-    [status::metrics::table(), SERVICE_METRICS.concat()].concat()
+    [cluster::status::metrics::table(), SERVICE_METRICS.concat()].concat()
 }
 
 /// Returns the metrics reference as Markdown.
 pub fn reference() -> String {
-    status::metrics::reference_markdown(&table())
+    cluster::status::metrics::reference_markdown(&table())
 }
 
 /// Renders the metrics page.

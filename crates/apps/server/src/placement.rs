@@ -4,9 +4,9 @@ use types::ids::CellId;
 
 use crate::backups::LocalReplicas;
 
-impl reporting::Placement for LocalReplicas {
+impl reports::reporting::Placement for LocalReplicas {
     fn hosts(&self, cell: u32) -> Vec<String> {
-        backup::Replicas::members(self, cell)
+        admin::backup::Replicas::members(self, cell)
     }
 
     fn home_site(&self, cell: u32) -> Option<String> {
@@ -15,8 +15,8 @@ impl reporting::Placement for LocalReplicas {
     }
 }
 
-impl search::Cells for LocalReplicas {
+impl tickets::search::Cells for LocalReplicas {
     fn hosts(&self, cell: u32) -> Vec<String> {
-        backup::Replicas::members(self, cell)
+        admin::backup::Replicas::members(self, cell)
     }
 }

@@ -4,13 +4,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cells::{CellHost, LocalCell};
-use control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
+use admin::retention::PurgeSpace;
+use cluster::cells::{CellHost, LocalCell};
+use cluster::control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
+use cluster::spool::Spool;
+use kit::table_disk_bytes;
 use platform::Env;
 use raft::GroupHandle;
-use retention::PurgeSpace;
-use service_kit::table_disk_bytes;
-use spool::Spool;
 use storage::{SnapshotStore, Wal};
 use topology::placement::should_host_replica;
 use types::ids::CellId;
@@ -63,7 +63,7 @@ impl LocalStorage {
             *new_segment = None;
         }
         self.cells.delete_former_replicas().await?;
-        bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
+        cluster::bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
 
         let first_kept = match *new_segment {
             Some(number) => number,
@@ -90,7 +90,7 @@ fn copy_bytes(cell: &LocalCell) -> u64 {
 }
 
 #[async_trait::async_trait]
-impl retention::NodeStorage for LocalStorage {
+impl admin::retention::NodeStorage for LocalStorage {
     fn cells_of(&self, node: &str) -> Vec<u32> {
         let running = self.placed_on(node).into_iter().filter(|(_, is_running)| *is_running);
         running.map(|(id, _)| id.0).collect()

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cells::LocalCell;
+use cluster::cells::LocalCell;
 use futures::future::join_all;
+use kit::PeerHandler;
 use platform::Env;
+use ports::requests::errors::{message_malformed, not_leader};
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use raft::REPAIR_REQUEST_INTERVAL;
-use requests::errors::{message_malformed, not_leader};
-use service_kit::PeerHandler;
 use types::ids::CellId;
 
 use crate::start::RunningNode;

@@ -3,14 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use admin::cluster_keys::KeyHost as _;
 use api::Edge;
-use bootstrap::NodeError;
-use cells::CellHost;
-use cluster_keys::KeyHost as _;
-use control_state::RoutingConfigWatch;
+use cluster::bootstrap::NodeError;
+use cluster::cells::CellHost;
+use cluster::control_state::RoutingConfigWatch;
+use kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, Store};
+use ports::requests::methods::MethodTable;
 use ports::{AuditLog, Authenticator};
-use requests::methods::MethodTable;
-use service_kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, Store};
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
@@ -31,13 +31,13 @@ pub(crate) struct Services {
     pub(crate) consents: Arc<dyn ports::Consents>,
     pub(crate) address_forms: Arc<dyn api::AddressForms>,
     files: Arc<dyn ports::FileDescriptions>,
-    pub(crate) addresses: addresses::AddressService,
+    pub(crate) addresses: admin::addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
     pub(crate) console: Arc<Console>,
     /// The services' plain HTTP routes.
     pub(crate) routes: Vec<axum::Router>,
     pub(crate) runner: Arc<Runner>,
-    pub(crate) metrics: telemetry::metrics::Registry,
+    pub(crate) metrics: platform::telemetry::metrics::Registry,
 }
 
 /// Gives the edge the forms that the services have for addresses.
@@ -70,10 +70,10 @@ fn auth_deps(
     }
 }
 
-fn acme_port(deps: &NodeDeps) -> Option<addresses::ApiPort> {
+fn acme_port(deps: &NodeDeps) -> Option<admin::addresses::ApiPort> {
     let expiry = deps.certificate.clone();
     let report_life = Box::new(move |life| expiry.serve_renewed(life));
-    Some(addresses::ApiPort { tls: deps.acme_tls.clone()?, report_life })
+    Some(admin::addresses::ApiPort { tls: deps.acme_tls.clone()?, report_life })
 }
 
 /// Starts every service, with its workers and timers.
@@ -87,51 +87,52 @@ pub(crate) async fn start(
     node_deps: &NodeDeps,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
-    let audit = audit::register(context, &mut registry).await?;
+    let audit = admin::audit::register(context, &mut registry).await?;
     assert!(keys.audit.set(audit.clone()).is_ok(), "a node starts its services once");
     let deps = auth_deps(context, &node, audit.clone(), keys.clone());
     let authenticator = auth::register(context, &mut registry, deps).await?;
     let staff = auth::staff_directory(context);
-    cluster_keys::register(context, &mut registry, keys, staff.clone());
-    let addresses = addresses::register(context, &mut registry, acme_port(node_deps)).await?;
-    backup::register(context, &mut registry, replicas.clone());
-    webhooks::register(context, &mut registry).await?;
+    admin::cluster_keys::register(context, &mut registry, keys, staff.clone());
+    let addresses =
+        admin::addresses::register(context, &mut registry, acme_port(node_deps)).await?;
+    admin::backup::register(context, &mut registry, replicas.clone());
+    admin::webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
-    let widgets = widget::register(context, &mut registry, routing_config);
+    let widgets = contact::widget::register(context, &mut registry, routing_config);
     let console = web_console::register(context, &mut registry, node, widgets.clone());
-    desk::register(context, &mut registry, staff.clone());
-    team_chat::register(context, &mut registry, staff.clone());
-    wallboard::register(context, &mut registry);
-    let files = attachments::register(context, &mut registry);
+    tickets::desk::register(context, &mut registry, staff.clone());
+    workforce::team_chat::register(context, &mut registry, staff.clone());
+    reports::wallboard::register(context, &mut registry);
+    let files = files::register(context, &mut registry);
     customers::register(context, &mut registry);
     let mut adapters = channel_mail::factories();
     adapters.extend(channel_messengers::factories());
     adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
     adapters.extend(node_deps.mode.adapter.clone());
     channels::register(context, &mut registry, adapters);
-    callbacks::register(context, &mut registry);
+    contact::callbacks::register(context, &mut registry);
     let sip = context.config.borrow().listen.sip();
-    hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
+    voice::hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
     voice::register(context, &mut registry);
     let tickets = tickets::register(context, &mut registry, staff.clone());
-    knowledge::register(context, &mut registry, staff.clone());
-    bots::register(context, &mut registry, audit.clone());
-    assist::register(context, &mut registry);
-    surveys::register(context, &mut registry, staff.clone());
-    reporting::register(context, &mut registry, staff.clone(), replicas.clone());
-    forecasting::register(context, &mut registry);
-    customer_regions::register(context, &mut registry);
-    workforce::register(context, &mut registry, staff.clone());
-    quality::register(context, &mut registry, staff.clone());
-    coaching::register(context, &mut registry);
+    self_service::knowledge::register(context, &mut registry, staff.clone());
+    self_service::bots::register(context, &mut registry, audit.clone());
+    self_service::assist::register(context, &mut registry);
+    contact::surveys::register(context, &mut registry, staff.clone());
+    reports::reporting::register(context, &mut registry, staff.clone(), replicas.clone());
+    workforce::forecasting::register(context, &mut registry);
+    reports::regions::register(context, &mut registry);
+    workforce::schedules::register(context, &mut registry, staff.clone());
+    workforce::quality::register(context, &mut registry, staff.clone());
+    workforce::coaching::register(context, &mut registry);
     migration::register(context, &mut registry);
-    search::register(context, replicas);
-    incidents::register(context, &mut registry, staff);
+    tickets::search::register(context, replicas);
+    contact::incidents::register(context, &mut registry, staff);
     // Last, because a purge must find the local copies of every other service.
-    retention::register(context, &mut registry, storage);
+    admin::retention::register(context, &mut registry, storage);
     registry.check_links().map_err(NodeError::MissingLink)?;
-    service_kit::report_disk_room(context);
-    let unusable_proxy = outbound::proxy::addresses(&context.env.proxy).err();
+    kit::report_disk_room(context);
+    let unusable_proxy = platform::outbound::proxy::addresses(&context.env.proxy).err();
     context.problems.set("proxy", unusable_proxy.map(|error| error.to_string()));
     Ok(Services {
         methods: registry.methods,

@@ -10,45 +10,45 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::cluster_keys::KeyHost;
 use api::StreamRegistry;
-use bootstrap::{
+use channel_adapter::AdapterFactory;
+use cluster::bootstrap::api_tls::{self, CertificateExpiry};
+use cluster::bootstrap::{
     NodeError, NodeKeys, check_identity, data_format, join, replace, secret, stored_groups,
 };
-use cells::CellHost;
-use cells::intake_hook::IntakeHookClient;
-use channel_adapter::AdapterFactory;
-use cluster_keys::KeyHost;
-use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
-use control_plane::watcher::AdvertisedAddresses;
-use control_state::{ControlMachine, ControlStateWatch};
-use forward::Forwarder;
+use cluster::cells::CellHost;
+use cluster::cells::intake_hook::IntakeHookClient;
+use cluster::control_plane::watcher::AdvertisedAddresses;
+use cluster::control_state::{ControlMachine, ControlStateWatch};
+use cluster::forward::Forwarder;
+use cluster::node_admin::clock::ClusterClock;
+use cluster::node_admin::isolation::NetworkIsolation;
+use cluster::node_admin::{LocalNodeAdmin, ProcessHandles};
+use cluster::spool::{Spool, SpoolStore};
+use cluster::status::cluster::ClusterView;
+use cluster::status::probes::readiness::ReadinessState;
 use listener::{Health, ListenAddresses, OPEN_FILES_MIN, Port, Server};
-use node_admin::clock::ClusterClock;
-use node_admin::isolation::NetworkIsolation;
-use node_admin::{LocalNodeAdmin, ProcessHandles};
+use platform::config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use platform::real::{Production, Threads};
+use platform::telemetry::traces::{Telemetry, TraceOptions};
 use platform::{Env, Listener};
 use ports::Group;
 use proto_api::v1::NodeView;
 use raft::{GroupHandle, GroupOptions, Host, RollbackGuard};
-use spool::{Spool, SpoolStore};
-use status::cluster::ClusterView;
-use status::readiness::ReadinessState;
 use storage::archive::{Archive, ArchiveOptions, SledIndexes};
 use storage::{DataDir, NodeIdentity, SnapshotStore, StoredLog, Wal};
-use telemetry::traces::{Telemetry, TraceOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::builder::{NodeDeps, build_node, spawn_config_watcher};
-use bootstrap::api_tls::{self, CertificateExpiry};
 
 /// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
 pub struct Node {
     running: Arc<RunningNode>,
-    cluster_key: keyring::Keyring,
+    cluster_key: platform::keyring::Keyring,
 }
 
 /// The components of a running node that are needed to inspect it and shut it down.
@@ -74,11 +74,11 @@ pub(crate) struct RunningNode {
     pub(crate) node_admin: LocalNodeAdmin,
     pub(crate) spool: Spool,
     pub(crate) keys: Arc<dyn KeyHost>,
-    pub(crate) services: service_kit::ServiceContext,
+    pub(crate) services: kit::ServiceContext,
     /// Keeps the API available to the services, which hold only a weak reference.
-    pub(crate) _dispatchers: [Arc<dyn service_kit::Dispatcher>; 2],
+    pub(crate) _dispatchers: [Arc<dyn kit::Dispatcher>; 2],
     pub(crate) live: LiveConfig,
-    pub(crate) address_service: addresses::AddressService,
+    pub(crate) address_service: admin::addresses::AddressService,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
 }
@@ -143,17 +143,17 @@ impl Node {
     }
 
     /// Returns this node's client for the record stores of all Raft groups.
-    pub fn store(&self) -> &service_kit::Store {
+    pub fn store(&self) -> &kit::Store {
         &self.running.services.store
     }
 
     /// Returns the facilities that this node provides to its services.
-    pub fn service_context(&self) -> &service_kit::ServiceContext {
+    pub fn service_context(&self) -> &kit::ServiceContext {
         &self.running.services
     }
 
     /// Returns the manager of this node's cell replicas.
-    pub fn cells(&self) -> &cells::CellHost {
+    pub fn cells(&self) -> &cluster::cells::CellHost {
         &self.running.cells
     }
 
@@ -185,7 +185,7 @@ impl Node {
     }
 
     /// Returns the cluster key, from which in-process harnesses create their admin tokens.
-    pub fn cluster_key(&self) -> &keyring::Keyring {
+    pub fn cluster_key(&self) -> &platform::keyring::Keyring {
         &self.cluster_key
     }
 
@@ -400,7 +400,7 @@ fn check_open_file_limit(config: &Config, env: &Env) -> Result<(), NodeError> {
         return Err(NodeError::OpenFileLimit { limit, needed });
     }
     let connections = Port::Api.connections_max(limit);
-    if connections < requests::limits::client_connections(config.limits.connections, None) {
+    if connections < ports::requests::limits::client_connections(config.limits.connections, None) {
         tracing::warn!(
             open_file_limit = limit,
             connections,
@@ -456,11 +456,11 @@ async fn check_directory(
     let dir = PathBuf::from(&config.node.data_dir);
     let mut data = secret::open_when_cluster_exists(config, env).await?;
     data_format::check(env, &dir).await?;
-    bootstrap::site_names::update_identity(env, &mut data).await?;
+    cluster::bootstrap::site_names::update_identity(env, &mut data).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {
         Some(identity) => {
-            bootstrap::two_sites::check(env, &dir, &identity).await?;
+            cluster::bootstrap::two_sites::check(env, &dir, &identity).await?;
             join::check_same_cluster(config, env, &identity).await?;
             identity
         }
@@ -478,7 +478,7 @@ async fn check_directory(
     data_format::initialize(env, &dir).await?;
     replace::move_former_data_aside(env, &data).await?;
     let read_log = async || {
-        bootstrap::check_recorded_conflict(config, env).await?;
+        cluster::bootstrap::check_recorded_conflict(config, env).await?;
         stored_groups::read_log(config, env).await
     };
     let log = match read_log().await {
@@ -515,7 +515,7 @@ async fn open(
         );
     }
     let guard = RollbackGuard::open(env, &dir, &identity, wal.position()).await?;
-    let archive = archive::open(env, &dir, archive_options).await?;
+    let archive = cluster::archive::open(env, &dir, archive_options).await?;
     let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
     Ok(NodeStorage {
         keys: Arc::new(keys),

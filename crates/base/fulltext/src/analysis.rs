@@ -5,7 +5,7 @@
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use frostem::{Algorithm, Stemmer};
-use text::{fold, is_east_asian, simplified, unaccented};
+use types::text::{fold, is_east_asian, simplified, unaccented};
 
 /// Longer words are truncated, because they are identifiers or noise.
 const WORD_CHARS_MAX: usize = 40;

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use text::{fold, is_east_asian, is_ignorable};
+use types::text::{fold, is_east_asian, is_ignorable};
 
 use crate::analysis::{Word, query_words, words};
 

@@ -3,6 +3,9 @@
 //! All code reads the wall clock through [`WallClock`]. Monotonic time comes from `tokio::time`,
 //! directly or through [`TimerClock`](crate::TimerClock).
 
+pub mod day;
+pub(crate) mod timer_clock;
+
 use tokio::time::Instant;
 
 /// The largest difference that is assumed between the trusted clocks of two nodes, in milliseconds.

@@ -6,6 +6,9 @@
 //! while the system is out of file descriptors or memory, so callers never see those errors. File
 //! formats and checksums are in `storage`.
 
+pub mod index;
+pub(crate) mod stall;
+
 use std::any::Any;
 use std::fmt;
 use std::io;

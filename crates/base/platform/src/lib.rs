@@ -8,57 +8,47 @@
 //! throttles and tracing. Protocols and file formats are in `grpc`, `raft` and
 //! `storage`.
 
-mod clock;
-mod compute;
-pub mod day;
-mod disk;
-mod disk_stall;
-mod executor;
-pub mod index;
-mod lock;
-pub mod mailbox;
+pub mod clock;
+pub mod config;
+pub mod disk;
+pub mod keyring;
 mod memory_budget;
 mod network;
 mod opaque;
-pub mod panics;
-mod peer;
-mod preamble;
-mod proxy_settings;
+pub mod outbound;
 mod random;
-mod supervise;
-mod throttle;
-mod timer_clock;
+pub mod tasks;
+pub mod telemetry;
 pub mod trace;
 mod usage;
-mod watched;
 
 pub mod memory;
 pub mod real;
 
 use std::sync::Arc;
 
+pub use clock::timer_clock::TimerClock;
 pub use clock::{CLOCK_SKEW_MS_MAX, Certainty, WallClock};
-pub use compute::Compute;
+pub use disk::stall::{DISK_STALL_AFTER, DiskStall, unless_stalled};
 pub use disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
     OpenFileOptions, written_len,
 };
-pub use disk_stall::{DISK_STALL_AFTER, DiskStall, unless_stalled};
-pub use executor::{AbortOnDrop, Executor, Task, TaskError};
-pub use lock::YieldingRwLock;
 pub use memory_budget::MemoryBudget;
+pub use network::peer::{PeerIdentity, PeerSecurity, PublicKey, secure_dialed};
+pub use network::preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
+pub use network::proxy_settings::ProxySettings;
 pub use network::{BoxConn, Conn, Listener, Network};
 pub use opaque::Opaque;
-pub use peer::{PeerIdentity, PeerSecurity, PublicKey, secure_dialed};
-pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
-pub use proxy_settings::ProxySettings;
 pub use random::Random;
-pub use supervise::supervise;
-pub use throttle::Throttle;
-pub use timer_clock::TimerClock;
+pub use tasks::compute::Compute;
+pub use tasks::executor::{AbortOnDrop, Executor, Task, TaskError};
+pub use tasks::lock::YieldingRwLock;
+pub use tasks::supervise::supervise;
+pub use tasks::throttle::Throttle;
+pub use tasks::watched::changed;
 pub use trace::Tracer;
 pub use usage::ResourceUsage;
-pub use watched::changed;
 
 /// All platform services available to a node. Cheap to clone, and passed to each component at
 /// startup.
@@ -85,7 +75,7 @@ pub struct Env {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// Opens the indexes over the node's files.
-    pub indexes: Arc<dyn index::IndexFactory>,
+    pub indexes: Arc<dyn disk::index::IndexFactory>,
     /// The process's resource usage and limits.
     pub usage: Arc<dyn ResourceUsage>,
     /// The memory limit, which determines the sizes of caches and buffers.

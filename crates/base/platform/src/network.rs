@@ -4,6 +4,10 @@
 //! Callers add TLS, HTTP/2 and deadlines. The first bytes that nodes exchange are defined in
 //! `preamble`.
 
+pub(crate) mod peer;
+pub(crate) mod preamble;
+pub(crate) mod proxy_settings;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 
-use crate::peer::PeerSecurity;
+use crate::network::peer::PeerSecurity;
 
 /// A bidirectional connection.
 pub trait Conn: AsyncRead + AsyncWrite + Unpin + Send + 'static {

@@ -18,7 +18,7 @@ pub use disk::RealDisk;
 pub use tcp::Tcp;
 pub use usage::{ProcessUsage, raise_open_file_limit};
 
-use crate::index::IndexFactory;
+use crate::disk::index::IndexFactory;
 use crate::{
     Compute, Env, Executor, MemoryBudget, ProxySettings, Random, TimerClock, Tracer, WallClock,
 };

@@ -23,7 +23,7 @@ fn panic_log_has_the_location_but_not_the_message() {
     let memory = LogBuffer::default();
     let out = memory.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || out.clone()).finish();
-    platform::panics::install_hook();
+    platform::tasks::panics::install_hook();
     let customer_text = "what a customer wrote";
     let line = line!() + 2;
     let caught = tracing::subscriber::with_default(subscriber, || {

@@ -12,7 +12,7 @@ use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use time_units::DAY_MS;
+use types::time_units::DAY_MS;
 
 use crate::trust::Admission;
 

@@ -127,7 +127,7 @@ async fn joining_node_proves_its_key_and_checks_the_ca() {
 async fn expired_certificate_is_refused_until_it_is_renewed() {
     let cluster = Cluster::new();
     let (one, two) = (cluster.node(1), cluster.node(2));
-    cluster.1.advance_ms(2 * time_units::DAY_MS);
+    cluster.1.advance_ms(2 * types::time_units::DAY_MS);
     one.renew(1).unwrap();
     assert_eq!(member_seen(&two, &one).await, None);
     two.renew(1).unwrap();

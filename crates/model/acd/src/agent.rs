@@ -3,19 +3,27 @@
 //! The record is a plain value. Capacity in use is derived from the agent's conversations and
 //! detached wrap-ups. See `capacity` for eligibility and free capacity.
 
+pub(crate) mod available;
+pub mod capacity;
+mod contracts;
+pub mod hourly_usage;
+pub mod limits;
+pub mod staffing;
+pub(crate) mod staffing_index;
+
 use std::sync::Arc;
 
 use serde::Serialize;
-
-use super::command::{AgentAssignment, AgentStatus, LeaseState};
-use super::hourly_usage::HandledMinute;
-use super::idempotency::IdempotencyRecord;
-use super::limits::ActiveLimits;
 use types::ids::{
     AgentId, CellTime, ChannelId, ConversationId, DeviceId, LogIndex, OfferId, QueueId,
     RoutingConfigVersion, Sequence, Session, SiteId, StaffId,
 };
 use types::routing_config::{AgentProfile, RoutingConfig, WrapUpMode};
+
+use super::command::{AgentAssignment, AgentStatus, LeaseState};
+use crate::agent::hourly_usage::HandledMinute;
+use crate::agent::limits::ActiveLimits;
+use crate::command::idempotency::IdempotencyRecord;
 
 /// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
 /// never signed out. The oldest device is evicted first.

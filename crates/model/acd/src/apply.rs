@@ -9,22 +9,22 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use mutants::mutant;
 use records::{Era, Time, Txn};
+use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, RoutingConfigVersion};
 
 use super::archive::SEALS_MAX;
-use super::checkpoint::Digest;
 use super::command::{Command, Entry, Send, Tick};
 use super::conversation::{Conversation, Phase};
-use super::deadlines::TICK_MAX;
 use super::decide::{self, subject_of};
 use super::event::{Alarm, DeadlineSubject, Event};
-use super::event_batch::EventBatch;
 use super::evolve::evolve;
-use super::feed;
 use super::matching::{CurrentConversation, MATCHES_MAX};
-use super::refusal::Refusal;
-use super::reply::{CommandResult, Reply, Ticked};
 use super::state::{ROUTING_CONFIGS_MAX, State};
-use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, RoutingConfigVersion};
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Reply, Ticked};
+use crate::event::batch::EventBatch;
+use crate::event::feed;
+use crate::state::checkpoint::Digest;
+use crate::state::deadlines::TICK_MAX;
 
 /// Retry delay in milliseconds for a command that was refused because it made the state machine
 /// panic. It is long because an operator has to investigate first.

@@ -13,19 +13,22 @@
 //! The `storage` crate implements the archives, and `actors` decides when a range is safely
 //! archived.
 
+pub mod archived;
+pub mod purge;
+
 use std::sync::Arc;
 
 use serde::Serialize;
+use types::ids::{CellTime, ConversationId, LogIndex};
 
-use super::checkpoint::Digest;
 use super::conversation::{Conversation, Phase};
 use super::event::Event;
-use super::idempotency::IDEMPOTENCY_TTL_MS;
-use super::queue_stats::CustomerRecord;
-use super::redaction::Redaction;
-use super::refusal::Refusal;
 use super::state::{CustomerRecordKey, State};
-use types::ids::{CellTime, ConversationId, LogIndex};
+use crate::command::idempotency::IDEMPOTENCY_TTL_MS;
+use crate::command::refusal::Refusal;
+use crate::conversation::redaction::Redaction;
+use crate::state::checkpoint::Digest;
+use crate::state::queue_stats::CustomerRecord;
 
 /// Maximum number of ended conversations in the state. At this limit, new conversations are refused
 /// until some are archived.
@@ -45,7 +48,7 @@ const LARGE_BYTES: u64 = 256 << 10;
 /// Maximum number of ended conversations that one log entry seals (makes immutable for archiving)
 /// early. It exceeds the number that one entry can end, so sealing keeps up.
 pub const SEALS_MAX: usize = 512;
-const _: () = assert!(SEALS_MAX > crate::deadlines::TICK_MAX);
+const _: () = assert!(SEALS_MAX > crate::state::deadlines::TICK_MAX);
 /// Maximum number of expired customer records that one `ArchivedUpto` command removes.
 pub const CUSTOMER_EVICTIONS_MAX: usize = 16_384;
 /// Approximate memory used by a transcript item or note, excluding its text, in bytes.
@@ -116,7 +119,7 @@ pub struct ArchiveRecord {
     pub upto: LogIndex,
     /// The archived ranges within the retention period, oldest first.
     pub ranges: Vec<ArchivedRange>,
-    /// The number of times that erased conversations were removed from ranges. See [`crate::purge`].
+    /// The number of times that erased conversations were removed from ranges. See [`purge`].
     pub rewrites: u64,
     /// The conversations that the last rewrite removed, in ascending order.
     pub erased: Arc<[LogIndex]>,
@@ -364,9 +367,9 @@ impl State {
             return;
         };
         self.meta.conversations = self.meta.conversations.saturating_sub(1);
-        let spot = super::indexes::ConversationEntries::from_conversation(self, &found);
+        let spot = crate::state::indexes::ConversationEntries::from_conversation(self, &found);
         self.reindex_conversation(Some(spot), None);
-        self.indexes.by_customer.remove(&super::indexes::by_customer_key(&found));
+        self.indexes.by_customer.remove(&crate::state::indexes::by_customer_key(&found));
         self.schedule_customer_eviction(CustomerRecordKey::of(&found));
     }
 

@@ -21,15 +21,19 @@ use types::routing_config::{
 };
 
 use crate::agent::Shift;
+use crate::agent::limits::SetLimits;
 use crate::archive::ArchivedUpto;
-use crate::checkpoint::ChainHashes;
-use crate::limits::SetLimits;
-use crate::purge::Purge;
+use crate::archive::purge::Purge;
+use crate::state::checkpoint::ChainHashes;
 
-mod asynchronous;
-mod cross_cell;
-mod migration;
-mod ticket;
+pub mod asynchronous;
+pub mod cross_cell;
+pub mod fingerprint;
+pub mod idempotency;
+pub mod migration;
+pub mod refusal;
+pub mod reply;
+pub mod ticket;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
 pub use cross_cell::{

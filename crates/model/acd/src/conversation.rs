@@ -3,22 +3,29 @@
 //! The record is a plain value. Its phase alone determines who owns it and whether it uses agent
 //! capacity. See `decide` and `evolve` for how it changes.
 
+pub mod dedup_index;
+mod intern;
+pub mod items;
+pub mod redaction;
+pub mod ticket_routing;
+pub mod transcript;
+
 use std::sync::Arc;
 
 use serde::Serialize;
-
-use super::idempotency::IdempotencyRecord;
-use super::items::{self, Items};
-use super::refusal::Refusal;
-use super::routing_decisions::{RoutingDecision, RoutingDirective};
-use super::ticket_routing::TicketRouting;
-use super::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
     OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion, Sequence, Session, SiteId,
     TenantId, ThreadId,
 };
 use types::routing_config::{CustomerAttribute, Priority, QueueConfig, Requirement, WrapUpMode};
+
+use crate::command::idempotency::IdempotencyRecord;
+use crate::command::refusal::Refusal;
+use crate::conversation::items::Items;
+use crate::conversation::ticket_routing::TicketRouting;
+use crate::conversation::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
+use crate::matching::routing_decisions::{RoutingDecision, RoutingDirective};
 
 /// A limit on the size of a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -26,21 +26,21 @@ use std::sync::Arc;
 
 use mutants::mutant;
 use serde::Serialize;
-
-use super::agent::{DetachedWrapUp, Turn};
-use super::cell_selection::CellSelection;
-use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
-use super::conversation::{Conversation, Phase};
-use super::indexes::QueueSortKey;
-use super::remote_routing::KindOfWork;
-use super::routing_classes::WorkKind;
-use super::routing_decisions::RoutingAlternatives;
-use super::state::State;
 use types::ids::{
     AgentId, CellId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId,
     RoutingConfigVersion, Session,
 };
 use types::routing_config::{Priority, QueueConfig, Residency};
+
+use super::agent::{DetachedWrapUp, Turn};
+use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
+use super::conversation::{Conversation, Phase};
+use super::state::State;
+use crate::matching::cell_selection::CellSelection;
+use crate::matching::remote_routing::KindOfWork;
+use crate::matching::routing_classes::WorkKind;
+use crate::matching::routing_decisions::RoutingAlternatives;
+use crate::state::indexes::QueueSortKey;
 
 pub use exchange::{BATCH_COMMANDS_MAX, Exchange, Grant};
 pub use ranges::RangeSet;

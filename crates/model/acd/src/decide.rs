@@ -5,58 +5,46 @@
 
 mod agent;
 mod answer;
+mod assignment;
 mod asynchronous;
 mod attributes;
-mod balancing;
-mod call_hold;
-mod checkpoint;
 mod classify;
 mod close;
 mod cross_cell;
-mod eligibility;
 mod handling;
 mod intake;
-mod leader;
 mod lease;
-mod migration;
-mod offer;
-mod overflow;
-mod pick;
-mod purge;
-mod quarantine;
 mod remote_lease;
-mod route;
-mod routing_config;
 mod send;
 mod supervisor;
 mod timeouts;
-mod transfer;
+mod upkeep;
 mod wrap_up;
 
-pub(crate) use call_hold::follow_call;
+pub(crate) use assignment::call_hold::follow_call;
+pub(crate) use assignment::offer::clear_ended_spikes;
 pub use intake::queue_for;
-pub(crate) use offer::clear_ended_spikes;
-pub(crate) use quarantine::quarantine;
 pub(crate) use send::find_sent_message;
 pub(crate) use timeouts::fire_deadline;
+pub(crate) use upkeep::quarantine::quarantine;
 
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{
+    ATTACHMENTS_MAX, AgentId, CellTime, ConversationId, LogIndex, RequestId, Session,
+};
 
 use super::archive::{ArchivedUpto, JUST_ARCHIVED_RETRY_MS};
 use super::command::{Actor, Command};
 use super::conversation::{Conversation, Phase};
 use super::event::IdempotencyScope;
-use super::event_batch::{EventBatch, IdempotentRequest};
-use super::idempotency::{Principal, find_reply};
-use super::refusal::Refusal;
-use super::reply::CommandResult;
 use super::state::State;
-use super::transcript::Author;
-use types::ids::{
-    ATTACHMENTS_MAX, AgentId, CellTime, ConversationId, LogIndex, RequestId, Session,
-};
+use crate::command::idempotency::{Principal, find_reply};
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
+use crate::conversation::transcript::Author;
+use crate::event::batch::{EventBatch, IdempotentRequest};
 
 /// Maximum size in bytes of a message or internal note.
 pub const BODY_BYTES_MAX: usize = types::ids::BODY_BYTES_MAX;
@@ -70,16 +58,16 @@ pub(crate) fn decide(
     command: &Command,
 ) -> Result<CommandResult, Refusal> {
     match command {
-        Command::LeaderStarted(started) => Ok(leader::started(batch, started)),
+        Command::LeaderStarted(started) => Ok(upkeep::leader::started(batch, started)),
         // `apply` handles these commands itself.
         Command::Tick(_)
         | Command::MatchMore
         | Command::Txn(_)
         | Command::SendBatch(_)
         | Command::Batch(_) => Ok(CommandResult::Nothing),
-        Command::RaiseVersion(version) => Ok(leader::raise_version(batch, *version)),
-        Command::AssignBuckets(buckets) => Ok(leader::hold_buckets(batch, buckets)),
-        Command::ActivateRoutingConfig(config) => Ok(routing_config::adopt(batch, config)),
+        Command::RaiseVersion(version) => Ok(upkeep::leader::raise_version(batch, *version)),
+        Command::AssignBuckets(buckets) => Ok(upkeep::leader::hold_buckets(batch, buckets)),
+        Command::ActivateRoutingConfig(config) => Ok(upkeep::routing_config::adopt(batch, config)),
         Command::Open(open) => intake::open(batch, open),
         Command::Classify(sort) => classify::classify(batch, sort),
         Command::Send(send) => send::send(batch, send),
@@ -89,7 +77,7 @@ pub(crate) fn decide(
         Command::HandOff(hand_off) => intake::hand_off(batch, hand_off),
         Command::KeepWaiting(keep) => asynchronous::keep_waiting(batch, keep),
         Command::PostNotice(notice) => asynchronous::post_notice(batch, notice),
-        Command::Route(action) => Ok(route::route(batch, action)),
+        Command::Route(action) => Ok(assignment::route::route(batch, action)),
         Command::Answer(action) => answer::answer(batch, action),
         Command::LogIn(log_in) => agent::log_in(batch, log_in),
         Command::LogOut(log_out) => agent::log_out(batch, log_out),
@@ -98,41 +86,43 @@ pub(crate) fn decide(
         Command::ReassignAgent(action) => agent::reassign_agent(batch, action),
         Command::SignOutAgent(action) => agent::sign_out(batch, action),
         Command::Lease(lease) => lease::lease(batch, lease),
-        Command::AckOffer(shown) => offer::shown(batch, shown),
-        Command::Accept(accept) => offer::accept(batch, accept),
-        Command::Decline(decline) => offer::decline(batch, decline),
-        Command::Pick(action) => pick::pick(batch, action),
+        Command::AckOffer(shown) => assignment::offer::shown(batch, shown),
+        Command::Accept(accept) => assignment::offer::accept(batch, accept),
+        Command::Decline(decline) => assignment::offer::decline(batch, decline),
+        Command::Pick(action) => assignment::pick::pick(batch, action),
         Command::Note(note) => handling::note(batch, note),
         Command::Hold(action) => handling::hold(batch, action),
         Command::Resume(action) => handling::resume(batch, action),
-        Command::Transfer(transfer) => transfer::transfer(batch, transfer),
+        Command::Transfer(transfer) => assignment::transfer::transfer(batch, transfer),
         Command::FinishWrapUp(action) => handling::finish_wrap_up(batch, action),
         Command::Unquarantine(release) => handling::unquarantine(batch, release),
         Command::ArchivedUpto(next) => archived(batch, next),
-        Command::Purge(erased) => Ok(purge::purge(batch, erased)),
-        Command::Checkpoint(mark) => Ok(checkpoint::checkpoint(batch, *mark)),
+        Command::Purge(erased) => Ok(upkeep::purge::purge(batch, erased)),
+        Command::Checkpoint(mark) => Ok(upkeep::checkpoint::checkpoint(batch, *mark)),
         Command::Requeue(action) => supervisor::requeue(batch, action),
         Command::Assign(action) => supervisor::assign(batch, action),
         Command::PauseQueue(action) => supervisor::pause(batch, action),
         Command::ResumeQueue(action) => supervisor::resume(batch, action),
         Command::SetLimits(set) => Ok(agent::set_limits(batch, set)),
         Command::SetShift(set) => Ok(lease::set_shift(batch, set)),
-        Command::OverflowQueue(action) => Ok(overflow::apply_overflow(batch, action)),
+        Command::OverflowQueue(action) => Ok(assignment::overflow::apply_overflow(batch, action)),
         Command::RequestRemoteAgent(action) => cross_cell::start_request(batch, action),
         Command::RemoteRequestAnswered(message) => Ok(cross_cell::handle_response(batch, message)),
         Command::CancelRemoteRequest(offer) => Ok(cross_cell::abandon_request(batch, *offer)),
         Command::RemoteRequestReleased(offer) => Ok(cross_cell::confirm_release(batch, *offer)),
         Command::Reserve(reservation) => cross_cell::reserve(batch, reservation),
         Command::ReleaseReservation(message) => cross_cell::release_reservation(batch, message),
-        Command::ShareQueues(queues) => Ok(balancing::share_queues(batch, queues)),
-        Command::MatchLocally(action) => {
-            Ok(balancing::match_locally(batch, action.conversation, action.selection.clone()))
-        }
+        Command::ShareQueues(queues) => Ok(assignment::balancing::share_queues(batch, queues)),
+        Command::MatchLocally(action) => Ok(assignment::balancing::match_locally(
+            batch,
+            action.conversation,
+            action.selection.clone(),
+        )),
         Command::DequeueRemoteRequests(cell) => Ok(cross_cell::dequeue_requests(batch, *cell)),
         Command::RemoteAgentPresence(message) => Ok(remote_lease::away(batch, message)),
-        Command::GiveRegion(region) => Ok(migration::give_region(batch, region)),
-        Command::TakeRegion(taken) => Ok(migration::take_region(batch, taken)),
-        Command::GiveAgents(given) => Ok(migration::give_agents(batch, given)),
+        Command::GiveRegion(region) => Ok(upkeep::migration::give_region(batch, region)),
+        Command::TakeRegion(taken) => Ok(upkeep::migration::take_region(batch, taken)),
+        Command::GiveAgents(given) => Ok(upkeep::migration::give_agents(batch, given)),
     }
 }
 

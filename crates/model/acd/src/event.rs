@@ -8,32 +8,35 @@
 //! of fields and variants matters, here and in every type that they contain. The `hash_chain`
 //! module in `codec` explains how to change them.
 
+pub(crate) mod batch;
+pub(crate) mod feed;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
-
-use super::agent::Agent;
-use super::archive::ArchivedUpto;
-use super::cell_selection::CellSelection;
-use super::checkpoint::ChainHashes;
-use super::command::{CustomerThread, TakeRegion};
-use super::conversation::{Conversation, CustomerDisconnect, Ending, Phase, Rating, SkippedAgent};
-use super::cross_cell::{QueuedRemoteRequest, Reservation, ReservationOutcome};
-use super::idempotency::IdempotencyRecord;
-use super::indexes::QueueSortKey;
-use super::purge::ArchiveRewrite;
-use super::queue_stats::{OfferOutcome, QueueOverride};
-use super::redaction::Redaction;
-use super::routing_decisions::RoutingDecision;
-use super::ticket_routing::TicketRouting;
-use super::transcript::{Item, RemarkItem};
 use types::buckets::OwnedBuckets;
 use types::ids::{
     AgentId, CellId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId,
     OwnerEpoch, QueueId, RoutingConfigVersion, Session, SiteId,
 };
 use types::routing_config::{Priority, VersionedRoutingConfig};
+
+use super::agent::Agent;
+use super::archive::ArchivedUpto;
+use super::command::{CustomerThread, TakeRegion};
+use super::conversation::{Conversation, CustomerDisconnect, Ending, Phase, Rating, SkippedAgent};
+use super::cross_cell::{QueuedRemoteRequest, Reservation, ReservationOutcome};
+use crate::archive::purge::ArchiveRewrite;
+use crate::command::idempotency::IdempotencyRecord;
+use crate::conversation::redaction::Redaction;
+use crate::conversation::ticket_routing::TicketRouting;
+use crate::conversation::transcript::{Item, RemarkItem};
+use crate::matching::cell_selection::CellSelection;
+use crate::matching::routing_decisions::RoutingDecision;
+use crate::state::checkpoint::ChainHashes;
+use crate::state::indexes::QueueSortKey;
+use crate::state::queue_stats::{OfferOutcome, QueueOverride};
 
 /// A change to a cell's state. Each variant lists the streams that it is published to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

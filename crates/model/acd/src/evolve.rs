@@ -11,12 +11,13 @@ mod queue_override;
 mod queue_stats;
 mod routing_config;
 
-use super::checkpoint::Checkpoint;
+use types::ids::ConversationId;
+
 use super::conversation::Phase;
 use super::event::{DeadlineSubject, Event, IdempotencyScope};
-use super::idempotency::{insert_record, remove_expired};
 use super::state::{CustomerRecordKey, State};
-use types::ids::ConversationId;
+use crate::command::idempotency::{insert_record, remove_expired};
+use crate::state::checkpoint::Checkpoint;
 
 /// Applies one event. The match lists every variant so that adding a new one causes a compile error
 /// here.
@@ -186,7 +187,7 @@ impl State {
     fn record_request_result(
         &mut self,
         object: &IdempotencyScope,
-        row: &super::idempotency::IdempotencyRecord,
+        row: &crate::command::idempotency::IdempotencyRecord,
     ) {
         let now = self.meta.now;
         match object {

@@ -11,71 +11,34 @@
 
 pub mod command;
 pub mod event;
-pub mod refusal;
-pub mod reply;
 
 pub mod agent;
 pub mod archive;
-pub mod bucket_ownership;
-pub mod cell_selection;
-pub mod checkpoint;
 pub mod conversation;
 pub mod cross_cell;
-pub mod dedup_index;
-pub mod hourly_usage;
-pub mod idempotency;
-pub mod items;
-pub mod limits;
-pub mod meta;
-pub mod purge;
-pub mod queue_stats;
-pub mod redaction;
-pub mod routing_decisions;
-pub mod ticket_routing;
-pub mod transcript;
 pub mod version;
 
-pub mod capacity;
-pub mod deadlines;
-pub mod explain;
-pub mod indexes;
 pub mod invariants;
-pub mod routing_classes;
 pub use types::service_level;
-pub mod shards;
-pub mod snapshot_records;
-pub mod staffing;
 pub mod state;
-pub mod views;
 
 mod apply;
-mod archived;
-mod available_agents;
-mod calls;
-mod contracts;
-mod costs;
 mod decide;
 mod defects;
-mod era;
-mod event_batch;
 mod evolve;
-mod feed;
-mod fingerprint;
-mod intern;
-mod matching;
-mod remote_routing;
-mod requirements;
-mod staffing_index;
+pub mod matching;
 
 #[cfg(any(test, debug_assertions))]
 #[doc(hidden)]
 pub mod testing;
 
 pub use apply::{Applied, Cell};
-pub use archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
+pub use archive::archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
 pub use decide::queue_for;
 #[cfg(any(test, debug_assertions))]
 pub use defects::{InjectedState, arm_defects};
-pub use remote_routing::{CellLoad, FREE_AGENTS_MAX, FreeAgent, KindOfWork, WaitingConversation};
-pub use snapshot_records::{CellSnapshot, LoadError, SnapshotRecord};
+pub use matching::remote_routing::{
+    CellLoad, FREE_AGENTS_MAX, FreeAgent, KindOfWork, WaitingConversation,
+};
 pub use state::State;
+pub use state::snapshot_records::{CellSnapshot, LoadError, SnapshotRecord};

@@ -5,25 +5,34 @@
 //! a conversation that could be offered, unless its match is deferred. See `event_batch` and `evolve`
 //! for the effects of an offer.
 
+pub(crate) mod calls;
+pub mod cell_selection;
+mod costs;
+pub mod explain;
+pub(crate) mod remote_routing;
+mod requirements;
+pub mod routing_classes;
+pub mod routing_decisions;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{AgentId, LogIndex, OfferId, QueueId, Session};
 
-use super::calls::KeptFor;
-use super::capacity::{AgentRank, can_take};
-use super::cell_selection::CellSelection;
 use super::conversation::{Conversation, Exclusivity, Phase};
 use super::cross_cell::Reservation;
 use super::defects;
-use super::indexes::QueueSortKey;
-use super::routing_classes::{ClassId, ClassKey, RoutingClass, WorkKind};
-use super::routing_decisions::{
+use super::state::State;
+use crate::agent::capacity::{AgentRank, can_take};
+use crate::matching::calls::KeptFor;
+use crate::matching::cell_selection::CellSelection;
+use crate::matching::routing_classes::{ClassId, ClassKey, RoutingClass, WorkKind};
+use crate::matching::routing_decisions::{
     CONSIDERED_MAX, EXCLUSIONS_MAX, Exclusion, RoutingAlternatives, RoutingDirective, RoutingMethod,
 };
-use super::state::State;
-use types::ids::{AgentId, LogIndex, OfferId, QueueId, Session};
+use crate::state::indexes::QueueSortKey;
 
 /// Maximum number of matches made at the end of one log entry. `MatchMore` continues with the rest.
 pub const MATCHES_MAX: usize = 64;

@@ -4,25 +4,36 @@
 //! state. See `evolve` for how the state changes and `views` for the statistics shown to
 //! supervisors.
 
+pub mod bucket_ownership;
+pub mod checkpoint;
+pub mod deadlines;
+mod era;
+pub mod indexes;
+pub mod meta;
+pub mod queue_stats;
+pub mod shards;
+pub mod snapshot_records;
+pub mod views;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use records::Records;
+use types::ids::{
+    AccountId, AgentId, CellId, CellTime, ChannelId, ConversationId, CustomerKey, LogIndex,
+    OfferId, QueueId, RoutingConfigVersion, ThreadId,
+};
+use types::routing_config::{ChannelConfig, Distribution, QueueConfig, RoutingConfig};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::agent::Agent;
 use super::command::{CustomerThread, Open};
 use super::conversation::Conversation;
 use super::cross_cell::CrossCellState;
-use super::indexes::CellIndexes;
-use super::meta::Meta;
-use super::queue_stats::{CustomerRecord, EndedOffer, QueueRecord};
-use super::shards::{ShardKey, ShardedMap};
-use types::ids::{
-    AccountId, AgentId, CellId, CellTime, ChannelId, ConversationId, CustomerKey, LogIndex,
-    OfferId, QueueId, RoutingConfigVersion, ThreadId,
-};
-use types::routing_config::{ChannelConfig, Distribution, QueueConfig, RoutingConfig};
+use crate::state::indexes::CellIndexes;
+use crate::state::meta::Meta;
+use crate::state::queue_stats::{CustomerRecord, EndedOffer, QueueRecord};
+use crate::state::shards::{ShardKey, ShardedMap};
 
 /// Number of shards for conversations and for customers. With a million entries, a shard holds
 /// about a thousand pointers, which the first write to it after a snapshot copies.

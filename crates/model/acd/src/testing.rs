@@ -8,19 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use types::ids::*;
+use types::routing_config::*;
+
 use crate::archive::ArchivedUpto;
-use crate::checkpoint::Digest;
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Opened, Owned, Reply, Sent};
 use crate::command::*;
+use crate::conversation::transcript::Item;
 use crate::conversation::{Conversation, Offer, Phase};
 use crate::event::{Event, OfferMade};
 use crate::invariants::{InvariantChecker, check_invariants, check_state_transition};
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, Opened, Owned, Reply, Sent};
-use crate::transcript::Item;
-use crate::views::QueueView;
+use crate::state::checkpoint::Digest;
+use crate::state::views::QueueView;
 use crate::{Applied, Cell, State};
-use types::ids::*;
-use types::routing_config::*;
 
 pub use crate::apply::RECLASS_MAX;
 pub use crate::defects::{IN_DEADLINE, IN_DECIDE, IN_MATCHING};

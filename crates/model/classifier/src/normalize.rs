@@ -1,10 +1,10 @@
 //! Text normalization for matching.
 //!
-//! Normalization applies [`text::fold`], and also removes differences in whitespace and
+//! Normalization applies [`types::text::fold`], and also removes differences in whitespace and
 //! between traditional and simplified Chinese characters. `rules` and `intents` operate on the
 //! result.
 
-use text::{fold, is_ignorable, simplified};
+use types::text::{fold, is_ignorable, simplified};
 use unicode_normalization::char::is_combining_mark;
 
 /// Maximum number of characters considered. The topic of a longer first message is clear by this

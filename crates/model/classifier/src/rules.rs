@@ -256,7 +256,7 @@ impl HistoryCondition {
 
 /// Parses a keyword into its normalized search string and its word boundary requirements.
 fn parse_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleError> {
-    let whole = text::trim(written);
+    let whole = types::text::trim(written);
     let stem = whole.strip_suffix(['*', '＊']).unwrap_or(whole);
     let text = NormalizedText::new(stem);
     let word = text.as_str();

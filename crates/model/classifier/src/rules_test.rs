@@ -4,7 +4,7 @@
 //! `intents_test`.
 
 use proptest::prelude::*;
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 
 use crate::{
     Contact, HistoryCondition, IntentPrediction, NormalizedText, PastConversation, Rule, RuleSet,

@@ -4,8 +4,8 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{Actor, ClientInstance};
+use acd::state::checkpoint::{ChainHashes, Digest};
 use bytes::Bytes;
 use proto_internal::store::v1 as pb;
 use types::ids::{

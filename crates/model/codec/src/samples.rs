@@ -10,9 +10,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use acd::agent::Shift;
+use acd::agent::limits::{Limits, SetLimits};
 use acd::archive::ArchivedUpto;
-use acd::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
-use acd::checkpoint::{ChainHashes, Digest};
+use acd::archive::purge::{ArchiveRewrite, Purge, RewrittenRange};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Classify, ClientInstance,
     Close, Command, CustomerPresence, CustomerThread, Decline, Entry, GiveAgents, HandOff,
@@ -22,13 +22,13 @@ use acd::command::{
     RequestRemoteAgent, Requeue, Reserve, RoutingHookResult, Send, SetShift, SetStatus, TakeRegion,
     Tick, Transfer, TransferTarget, Unquarantine,
 };
+use acd::conversation::redaction::{Place, Redaction, Span};
 use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, ReservationReply,
 };
-use acd::limits::{Limits, SetLimits};
-use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
-use acd::redaction::{Place, Redaction, Span};
-use acd::routing_decisions::{RankMetric, RankedCandidate};
+use acd::matching::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
+use acd::matching::routing_decisions::{RankMetric, RankedCandidate};
+use acd::state::checkpoint::{ChainHashes, Digest};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -586,7 +586,7 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
 
 /// Generates the commands with which a ticket directs its conversation.
 fn ticket_commands() -> BoxedStrategy<Command> {
-    use acd::ticket_routing::Assignee;
+    use acd::conversation::ticket_routing::Assignee;
     use proptest::option;
     let assignees = prop_oneof![
         Just(Assignee::Anyone),

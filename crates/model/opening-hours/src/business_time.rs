@@ -1,6 +1,6 @@
 //! Durations that count only the time within opening hours.
 
-use time_units::DAY_MS;
+use types::time_units::DAY_MS;
 
 use crate::hours::{Hours, OpeningState};
 

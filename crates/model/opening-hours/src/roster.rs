@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use jiff::Span;
 use jiff::civil::Date;
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 
 use crate::hours::{Hours, OpeningState};
 use crate::zone::{add_days_to, monday_of};

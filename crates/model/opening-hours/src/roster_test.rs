@@ -10,7 +10,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use jiff::tz::TimeZoneDatabase;
 use proptest::prelude::*;
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 
 use crate::hours_test::{at, hours};
 use crate::{Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits, Zone};

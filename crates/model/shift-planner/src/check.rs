@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::SignedDuration;
 use jiff::civil::{Date, Weekday};
-use time_units::MINUTE_MS;
+use types::time_units::MINUTE_MS;
 
 use crate::shift::{local_date, takes_off, to_ms};
 use crate::{ActivityKind, Agent, Problem, Rule, Shift, Template, Violation};

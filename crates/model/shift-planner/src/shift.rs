@@ -5,7 +5,7 @@ use std::ops::Range;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use time_units::MINUTE_MS;
+use types::time_units::MINUTE_MS;
 
 use crate::{Activity, ActivityKind, BreakRule, Rules, Shift, Template};
 

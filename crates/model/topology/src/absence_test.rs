@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use types::ids::{NodeId, SiteId};
+use types::time_units::HOUR_MS;
+
 use super::absence::{ABSENT_AFTER_MS, AbsenceTracker, PRESENT_AFTER_MS, unreachable_nodes};
 use super::command::{DecommissionNode, Drain, DrainTarget, FIRST_CELL};
 use super::placement::{control_voters, desired_voters};
 use super::sites::Reachability;
 use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, SiteState};
-use time_units::HOUR_MS;
-use types::ids::{NodeId, SiteId};
 
 const FRA: NodeId = NodeId(1);
 const SHA: NodeId = NodeId(2);

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::rtt::SiteRtts;
-use super::sites::SiteState;
 use types::ids::{
     AgentId, CellId, CellTime, IdError, LogIndex, MachineVersion, NodeId, NodeName, RequestId,
     RoutingConfigVersion, SiteId, StaffId,
 };
 use types::routing_config::RoutingConfig;
+
+use super::sites::SiteState;
+use crate::placement::rtt::SiteRtts;
 
 /// The ID of the node that bootstraps the cluster. Node IDs count up from here.
 pub const FIRST_NODE: NodeId = NodeId(1);

@@ -7,6 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::fingerprint::Fingerprint;
+use types::ids::{
+    AgentId, CellId, LogIndex, NAME_BYTES_MAX, NodeId, NodeName, RequestId, RoutingConfigVersion,
+    SiteId, StaffId,
+};
 
 use super::command::{
     AnnounceNode, ApplyRoutingConfig, BootstrapCluster, ControlCommand, CreateCell, FIRST_NODE,
@@ -15,16 +20,11 @@ use super::command::{
 use super::idempotency::ControlRequestRecord;
 use super::placement::cells_of_node;
 use super::reply::{ADDRESS_BYTES_MAX, ControlEvent, ControlOutcome, ControlRefusal, RequestScope};
-use super::residency::{check_sites, check_within};
 use super::sites::SiteState;
 use super::state::{
     CELLS_MAX, CellRecord, ClusterRecord, ControlState, NODES_MAX, NodeRecord, StoredRoutingConfig,
 };
-use types::fingerprint::Fingerprint;
-use types::ids::{
-    AgentId, CellId, LogIndex, NAME_BYTES_MAX, NodeId, NodeName, RequestId, RoutingConfigVersion,
-    SiteId, StaffId,
-};
+use crate::placement::residency::{check_sites, check_within};
 
 /// Maximum length of a time zone name or software version, in bytes.
 const SHORT_TEXT_BYTES_MAX: usize = 64;
@@ -45,26 +45,30 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         ControlCommand::Join(join) => decide_join(topology, cluster, join),
         ControlCommand::NodeAddress(moved) => decide_address(topology, cluster, moved),
         ControlCommand::RetireNode(decommission) => {
-            super::decommission::decide(topology, decommission)
+            crate::operations::decommission::decide(topology, decommission)
         }
-        ControlCommand::ReplaceSite(replace) => super::replace::decide(topology, replace),
-        ControlCommand::RetireSite(retire) => super::retire::decide(topology, retire),
-        ControlCommand::ForgetSite(site) => super::retire::forget(topology, site),
+        ControlCommand::ReplaceSite(replace) => {
+            crate::operations::replace::decide(topology, replace)
+        }
+        ControlCommand::RetireSite(retire) => crate::operations::retire::decide(topology, retire),
+        ControlCommand::ForgetSite(site) => crate::operations::retire::forget(topology, site),
         ControlCommand::RemoveNode(remove) => decide_remove(topology, remove),
         ControlCommand::CreateCell(create) => decide_create_cell(topology, create),
         ControlCommand::PlaceCell(placement) => decide_place_cell(topology, placement),
         ControlCommand::CellRunning { cell } => decide_running(topology, *cell),
         ControlCommand::ApplyRoutingConfig(apply) => decide_apply_routing_config(topology, apply),
-        ControlCommand::Drain(drain) => super::drain::drain(topology, drain),
-        ControlCommand::Resume(resume) => super::drain::resume(topology, resume),
+        ControlCommand::Drain(drain) => crate::operations::drain::drain(topology, drain),
+        ControlCommand::Resume(resume) => crate::operations::drain::resume(topology, resume),
         ControlCommand::ForceNewCluster(force) => {
             member_node(topology, force.node)?;
             let forced = ControlEvent::NewClusterForced(force.clone());
             Ok((ControlOutcome::Nothing, vec![forced]))
         }
-        ControlCommand::StageLayout(stage) => super::layout::stage(topology, stage),
-        ControlCommand::ApplyLayout(apply) => super::layout::apply(topology, apply),
-        ControlCommand::GiveUpCell(abandon) => super::abandon::decide(topology, abandon),
+        ControlCommand::StageLayout(stage) => crate::placement::layout::stage(topology, stage),
+        ControlCommand::ApplyLayout(apply) => crate::placement::layout::apply(topology, apply),
+        ControlCommand::GiveUpCell(abandon) => {
+            crate::operations::abandon::decide(topology, abandon)
+        }
         ControlCommand::MoveRegion { region, cell } => {
             Ok(decide_move_region(topology, region, *cell))
         }
@@ -74,7 +78,7 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
             super::absence::declare(topology, *node, *absent)
         }
         ControlCommand::RecordSiteRtts { site, rtt_ms } => {
-            super::rtt::decide_record_rtts(topology, site, rtt_ms)
+            crate::placement::rtt::decide_record_rtts(topology, site, rtt_ms)
         }
         ControlCommand::SetProfile(profile) => {
             let is_other = *profile != cluster.profile;

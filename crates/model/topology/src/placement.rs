@@ -3,15 +3,27 @@
 //! Placement is deterministic, and it lets a group keep its quorum when any one site is lost. The
 //! `control-plane` and `raft` crates perform the membership changes.
 
+pub mod layout;
+#[cfg(test)]
+mod layout_test;
+pub mod leadership;
+pub mod residency;
+#[cfg(test)]
+mod residency_test;
+pub mod rtt;
+#[cfg(test)]
+mod secondary_voters_test;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::command::PlaceCell;
-use super::rtt::is_much_shorter;
-use super::sites::SiteState;
-use super::state::{CellRecord, ControlState, NodeRecord};
 use types::ids::{CellId, NodeId, SiteId};
 use types::routing_config::Residency;
+
+use super::command::PlaceCell;
+use super::sites::SiteState;
+use super::state::{CellRecord, ControlState, NodeRecord};
+use crate::placement::rtt::is_much_shorter;
 
 /// Minimum number of voter sites that a Raft group needs to survive the loss of one site.
 pub const VOTING_SITES_MIN: usize = 3;

@@ -5,18 +5,19 @@
 
 use std::sync::Arc;
 
-use super::command::{
-    AnnounceNode, ClusterId, DrainTarget, ForceNewCluster, PlaceCell, SiteDescriptor, TimingProfile,
-};
-use super::idempotency::ControlRequestRecord;
-use super::layout::Layout;
-use super::rtt::SiteRtts;
-use super::sites::SiteState;
-use super::state::{CellRecord, DecommissionRecord, DrainRecord, NodeRecord, StoredRoutingConfig};
 use types::ids::{
     AgentId, CellId, LogIndex, NodeId, NodeName, RequestId, RoutingConfigVersion, SiteId, StaffId,
 };
 use types::routing_config::Residency;
+
+use super::command::{
+    AnnounceNode, ClusterId, DrainTarget, ForceNewCluster, PlaceCell, SiteDescriptor, TimingProfile,
+};
+use super::idempotency::ControlRequestRecord;
+use super::sites::SiteState;
+use super::state::{CellRecord, DecommissionRecord, DrainRecord, NodeRecord, StoredRoutingConfig};
+use crate::placement::layout::Layout;
+use crate::placement::rtt::SiteRtts;
 
 /// The reply to a control command.
 pub type ControlReply = Result<ControlOutcome, ControlRefusal>;

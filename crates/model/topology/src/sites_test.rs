@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::ids::{CellId, CellTime, NodeId};
+
 use super::placement::bootstrap_member;
 use super::sites::{
     DEGRADE_AFTER_MS, Debouncer, EXTENDED_OUTAGE_AFTER_MS, FailbackTimer, RECOVER_AFTER_MS,
     Reachability, SiteState, StalledGroup, assess_sites, stalled_without,
 };
 use super::state_test::{ControlFixture, apply, site};
-use super::validate_test::small_config;
 use super::{ControlCommand, ControlRefusal};
-use types::ids::{CellId, CellTime, NodeId};
+use crate::validate::validate_test::small_config;
 
 /// Builds reports of which nodes each site can reach. The sites `fra`, `sha` and `iad` have nodes
 /// 1, 2 and 3, respectively.

@@ -8,30 +8,28 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use records::{Era, Records, Time, Txn};
-
-use super::abandon::AbandonedCell;
-use super::accounts::AccountHistory;
-use super::buckets::BucketMap;
-use super::command::ControlCommand;
-use super::command::{
-    AnnounceNode, ClusterId, ControlEntry, DrainTarget, FIRST_CELL, FIRST_NODE, ForceNewCluster,
-    NodeAddresses, NodeCredential, SiteDescriptor, TimingProfile,
-};
-use super::decide::ControlDecision;
-use super::home::AgentPlacement;
-use super::idempotency::ControlRequestTable;
-use super::layout::LayoutHistory;
-use super::lineage::RegionLineage;
-use super::reply::ControlOutcome;
-use super::reply::{ControlApplied, ControlEvent, ControlRefusal, RequestScope};
-use super::rtt::SiteRtts;
-use super::sites::{SiteFailover, SiteState};
 use types::ids::{
     AccountId, AgentId, CellId, CellTime, LogIndex, MachineVersion, NodeId, NodeName, RequestId,
     RoutingConfigVersion, SiteId, StaffId,
 };
 use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 use types::version::FIRST_VERSION;
+
+use super::command::{
+    AnnounceNode, ClusterId, ControlCommand, ControlEntry, DrainTarget, FIRST_CELL, FIRST_NODE,
+    ForceNewCluster, NodeAddresses, NodeCredential, SiteDescriptor, TimingProfile,
+};
+use super::decide::ControlDecision;
+use super::idempotency::ControlRequestTable;
+use super::reply::{ControlApplied, ControlEvent, ControlOutcome, ControlRefusal, RequestScope};
+use super::sites::{SiteFailover, SiteState};
+use crate::customers::accounts::AccountHistory;
+use crate::customers::buckets::BucketMap;
+use crate::customers::home::AgentPlacement;
+use crate::customers::lineage::RegionLineage;
+use crate::operations::abandon::AbandonedCell;
+use crate::placement::layout::LayoutHistory;
+use crate::placement::rtt::SiteRtts;
 
 /// The number of routing configuration versions that are retained: enough to compare with last
 /// week's version and roll back to it.

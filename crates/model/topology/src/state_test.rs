@@ -3,6 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use types::buckets::{BUCKETS, Bucket};
+use types::ids::{
+    AccountId, CellId, CellTime, CustomerKey, LogIndex, NodeId, NodeName, RequestId,
+    RoutingConfigVersion, SiteId, StaffId, TenantId,
+};
+use types::routing_config::RoutingConfig;
+
 use super::command::{
     AnnounceNode, ApplyRoutingConfig, BootstrapCluster, ClusterId, ControlCommand, ControlEntry,
     CreateCell, DecommissionNode, FIRST_CELL, Join, NodeAddresses, PlaceCell, RemoveNode,
@@ -11,13 +18,7 @@ use super::command::{
 use super::placement::{candidate_members, control_voters, desired_members};
 use super::reply::{ControlEvent, ControlOutcome, ControlRefusal, ControlReply};
 use super::state::{CONFIG_VERSIONS_RETAINED, ControlStateMachine};
-use super::validate_test::small_config;
-use types::buckets::{BUCKETS, Bucket};
-use types::ids::{
-    AccountId, CellId, CellTime, CustomerKey, LogIndex, NodeId, NodeName, RequestId,
-    RoutingConfigVersion, SiteId, StaffId, TenantId,
-};
-use types::routing_config::RoutingConfig;
+use crate::validate::validate_test::small_config;
 
 pub(super) fn site(name: &str) -> SiteId {
     SiteId::new(name).expect("well formed")

@@ -9,15 +9,19 @@ mod agents;
 mod intake;
 mod queues;
 mod reachability;
+#[cfg(test)]
+mod reachability_test;
 mod requirements;
 mod residency;
 mod timers;
+#[cfg(test)]
+pub(crate) mod validate_test;
 
 use std::fmt;
 
-use text::suggest::nearest;
-use time_units::DAY_MS;
 use types::routing_config::{Residency, RoutingConfig};
+use types::text::suggest::nearest;
+use types::time_units::DAY_MS;
 
 /// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a
 /// strategy and a channel. While in use, each has its own waiting list and its own ordered set of

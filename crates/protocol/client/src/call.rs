@@ -26,11 +26,11 @@ use tonic::{Request, Response, Status};
 
 use crate::backoff::Backoff;
 use crate::deps::ClientDeps;
+use crate::endpoints::health_probe::ProbeStatus;
+use crate::endpoints::hedge::{AttemptEvent, CallAttempt, next, recheck_at};
+use crate::endpoints::pool::{ConnectionLease, EndpointPool, EndpointPreference};
 use crate::error::{CallError, CallErrorKind};
-use crate::health_probe::ProbeStatus;
-use crate::hedge::{AttemptEvent, CallAttempt, next, recheck_at};
 use crate::options::Options;
-use crate::pool::{ConnectionLease, EndpointPool, EndpointPreference};
 use crate::spooled::{SpooledMessages, SpooledOpenings};
 
 /// State shared by all handles of one client.

@@ -43,17 +43,14 @@
 mod agent;
 mod agent_session;
 mod backoff;
-mod call;
-mod connection;
+pub mod call;
 mod conversation_stream;
 mod customer;
 mod deps;
+mod endpoints;
 mod error;
-mod health_probe;
-mod hedge;
 mod operator;
 mod options;
-mod pool;
 mod reconnect;
 mod server_stream;
 mod spooled;
@@ -61,9 +58,8 @@ mod stream_driver;
 mod supervisor;
 #[cfg(test)]
 mod tests;
-mod tls;
 mod transcript;
-mod unary;
+pub mod unary;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -23,10 +23,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::backoff::Backoff;
 use crate::call::ClientCore;
-use crate::connection::ConnectionPhase;
+use crate::endpoints::connection::ConnectionPhase;
+use crate::endpoints::health_probe::{HealthProbe, ProbeStatus};
+use crate::endpoints::pool::{ConnectionLease, EndpointPreference};
 use crate::error::{CallError, CallErrorKind};
-use crate::health_probe::{HealthProbe, ProbeStatus};
-use crate::pool::{ConnectionLease, EndpointPreference};
 
 /// How long an endpoint has to accept the connection before a second one is tried in parallel. This
 /// is the delay between attempts that RFC 8305 recommends. An endpoint that accepts gets the same

@@ -16,8 +16,8 @@ use tonic::{Status, Streaming};
 
 use crate::backoff::Backoff;
 use crate::call::{ClientCore, ready_stub};
+use crate::endpoints::pool::{ConnectionLease, EndpointPreference};
 use crate::error::{CallError, CallErrorKind};
-use crate::pool::{ConnectionLease, EndpointPreference};
 
 /// The responses of a streaming RPC, from [`Client::stream`](crate::Client::stream). Dropping it
 /// closes the stream.

@@ -27,13 +27,13 @@ pub const DESCRIPTORS: &[u8] = v1::SCHEMA.descriptors;
 
 /// Version 1 of the public API.
 pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1.rs"));
+    include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1/antiphon.api.v1.rs"));
 }
 
 /// Messages for hooks: external services that the deploying company implements.
 pub mod hook {
     /// Version 1 of the messages for hooks, the external services that Antiphon calls.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.hook.v1.rs"));
+        include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1/antiphon.hook.v1.rs"));
     }
 }

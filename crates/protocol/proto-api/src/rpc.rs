@@ -123,7 +123,7 @@ pub trait Rpc: Message + Default + Clone + 'static {
 /// A result that may be kept for a day to answer a retry, because it holds no personal data and no
 /// readable secret. The build implements this for each response that has only IDs, numbers and flags.
 #[diagnostic::on_unimplemented(
-    note = "let the rule return `()` or a `service_kit::Reference`, and use `Store::read_back`"
+    note = "let the rule return `()` or a `kit::Reference`, and use `Store::read_back`"
 )]
 pub trait Rememberable: Message + Default {}
 

@@ -1,6 +1,6 @@
 //! Generates Rust code for a public protobuf package, in a build script.
 //!
-//! Besides the messages, the generated file `PACKAGE.rs` contains an implementation of
+//! Besides the messages, the generated file `PACKAGE/PACKAGE.rs` contains an implementation of
 //! `proto_api::rpc::Rpc` for each unary RPC and of `StreamRpc` for each server stream, with the limits
 //! of its fields, and the package's `SCHEMA` with the access rule of every RPC. An RPC without an
 //! `access` option fails the build. One whose option says nothing about the audit log is audited.
@@ -35,10 +35,8 @@ const IDEMPOTENT: i32 = 2;
 /// # Errors
 /// Fails if a schema is invalid, or if an RPC of `package` has no valid `access` option.
 pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
-    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
-    let (out, manifest) = (std::env::var("OUT_DIR")?, std::env::var("CARGO_MANIFEST_DIR")?);
-    let out = Path::new(&out);
-    let roots = import_roots(&manifest)?;
+    let out = output_directory(package)?;
+    let roots = import_roots()?;
     let mut compiler = protox::Compiler::new(&roots)?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_files(files(&roots, package)?)?;
@@ -59,7 +57,7 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
     if package != API_PACKAGE {
         config.extern_path(format!(".{API_PACKAGE}"), "::proto_api::v1");
     }
-    config.bytes(["."]).compile_fds(descriptors)?;
+    config.out_dir(&out).bytes(["."]).compile_fds(descriptors)?;
 
     let generated = out.join(format!("{package}.rs"));
     let messages = std::fs::read_to_string(&generated)?;
@@ -72,17 +70,27 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
 /// # Errors
 /// Fails if a schema is invalid.
 pub fn private_package(package: &str) -> Result<()> {
-    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
-    let manifest = std::env::var("CARGO_MANIFEST_DIR")?;
-    let roots = import_roots(&manifest)?;
+    let roots = import_roots()?;
     let descriptors = protox::compile(files(&roots, package)?, &roots)?;
-    prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?;
+    let out = output_directory(package)?;
+    prost_build::Config::new().out_dir(out).bytes(["."]).compile_fds(descriptors)?;
     Ok(())
 }
 
-/// Returns the directories of the public and the internal schemas, given that of a crate at any depth.
-fn import_roots(crate_dir: &str) -> Result<[PathBuf; 2]> {
-    let mut candidates = Path::new(crate_dir).ancestors().map(|parent| parent.join("proto"));
+/// Creates `OUT_DIR/PACKAGE`. Each package has a directory of its own, because a crate may generate
+/// several, and each of them also generates what it imports.
+fn output_directory(package: &str) -> Result<PathBuf> {
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
+    let directory = Path::new(&std::env::var("OUT_DIR")?).join(package);
+    std::fs::create_dir_all(&directory)?;
+    Ok(directory)
+}
+
+/// Returns the directories of the public and the internal schemas, from a crate at any depth.
+fn import_roots() -> Result<[PathBuf; 2]> {
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
+    let crate_dir = std::env::var("CARGO_MANIFEST_DIR")?;
+    let mut candidates = Path::new(&crate_dir).ancestors().map(|parent| parent.join("proto"));
     let root = candidates.find(|candidate| candidate.is_dir());
     let root = root.ok_or_else(|| format!("there is no `proto` directory above {crate_dir}"))?;
     Ok([root.join("public"), root.join("internal")])

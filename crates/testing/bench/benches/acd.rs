@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use acd::Cell;
 use acd::archive::ArchivedUpto;
-use acd::checkpoint::Digest;
+use acd::command::reply::CommandResult;
 use acd::command::{
     Accept, Actor, AgentStatus, Close, Command, Entry, LogIn, Open, OwnerAction, Send,
 };
 use acd::conversation::Phase;
-use acd::reply::CommandResult;
+use acd::state::checkpoint::Digest;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use testkit::large_routing;
 use types::ids::*;

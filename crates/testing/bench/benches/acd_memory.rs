@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use acd::Cell;
+use acd::command::idempotency::IdempotencyRecord;
+use acd::command::reply::CommandResult;
 use acd::command::{Accept, Actor, AgentStatus, ClientInstance, Command, Entry, LogIn, Open, Send};
+use acd::conversation::items::Items;
 use acd::conversation::{Conversation, Phase};
-use acd::idempotency::IdempotencyRecord;
-use acd::items::Items;
-use acd::reply::CommandResult;
 use testkit::allocator::{CountingAllocator, live_bytes};
 use types::ids::*;
 use types::routing_config::*;

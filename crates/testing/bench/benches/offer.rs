@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use acd::Cell;
 use acd::archive::ArchivedUpto;
-use acd::checkpoint::Digest;
+use acd::command::reply::CommandResult;
 use acd::command::{
     Accept, Actor, AgentStatus, Close, Command, Entry, LogIn, OfferRef, Open, OwnerAction,
     ReleaseReservation, Reserve, SetStatus,
 };
 use acd::cross_cell::{AgentSelector, RemoteAgentCriteria, ReservationOutcome};
 use acd::event::Event;
-use acd::reply::CommandResult;
+use acd::state::checkpoint::Digest;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use erlang::QueueModel;
 use types::expression::Expression;

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use cli_core::dialogue::Dialogue;
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::dialogue::Dialogue;
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::CallError;
 use client::api::{self, customer_transcript_item};
 use futures::{StreamExt as _, TryStreamExt as _};

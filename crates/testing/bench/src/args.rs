@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use cli_core::OutputFormat;
+use cli_services::support::OutputFormat;
 
 use crate::closed_loop::TEXT_BYTES;
 

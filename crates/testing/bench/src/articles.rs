@@ -3,10 +3,10 @@
 //! The catalog runs in this process, with generated articles whose words follow Zipf's law. A query
 //! is a sample question with two words replaced, so its common words occur in most articles.
 
-use cli_core::latency::{LatencyHistogram, Percentiles};
-use knowledge::v1::ArticleContent;
-use knowledge::{Catalog, Search};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use platform::Random;
+use self_service::knowledge::v1::ArticleContent;
+use self_service::knowledge::{Catalog, Search};
 use serde::Serialize;
 use tokio::time::Instant;
 

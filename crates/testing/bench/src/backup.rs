@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use cli_core::dialogue::Dialogue;
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::dialogue::Dialogue;
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::{Client, Options, api};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use serde::Serialize;
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 use whatif::balance::{Case, Comparison, Figures, LIMITS, Size, compare};
 
 use crate::args::BenchBalanceArgs;

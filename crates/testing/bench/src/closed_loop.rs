@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::bail;
-use cli_core::latency::LatencyHistogram;
+use cli_services::support::latency::LatencyHistogram;
 use client::api::{self, stream_conversation_request};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};

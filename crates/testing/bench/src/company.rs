@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::api::GetStatusRequest;
 use console_page::script::{self, Script};
 use futures::{StreamExt as _, TryStreamExt as _, stream};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::{Client, Conversation, ConversationEvent, Options};
 use futures::future::try_join_all;
 use serde::Serialize;

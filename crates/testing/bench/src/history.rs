@@ -16,7 +16,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::Options;
 use serde::Serialize;
 use testkit::cluster::LocalCluster;

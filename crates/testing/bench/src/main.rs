@@ -43,8 +43,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use cli_core::latency::Percentiles;
-use cli_core::{OutputFormat, dialogue};
+use cli_services::support::latency::Percentiles;
+use cli_services::support::{OutputFormat, dialogue};
 use platform::Executor;
 use serde::Serialize;
 

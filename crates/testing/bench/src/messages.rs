@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::bail;
-use cli_core::latency::Percentiles;
+use cli_services::support::latency::Percentiles;
 use platform::Executor;
 use serde::Serialize;
 use testkit::cluster::{LocalCluster, START_TIMEOUT};

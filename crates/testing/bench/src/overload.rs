@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::api::{self, stream_conversation_request, stream_conversation_response};
 use platform::Executor;
 use serde::Serialize;

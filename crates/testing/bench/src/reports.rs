@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use cli_core::latency::{LatencyHistogram, Percentiles};
+use cli_services::support::latency::{LatencyHistogram, Percentiles};
+use kit::testing::{self, FixedStaff};
+use kit::{Event, Registry, Runner};
 use platform::memory::ManualClock;
 use platform::{Random, WallClock as _};
+use ports::requests::methods::{Dispatch, MethodTable};
 use proto_api::rpc::{Rpc, decode_response};
-use reporting::v1::{
+use reports::reporting::v1::{
     DrillDownReportRequest, ReportGrouping, ReportInterval, ReportQuery, RunReportRequest,
 };
-use requests::methods::{Dispatch, MethodTable};
 use serde::Serialize;
-use service_kit::testing::{self, FixedStaff};
-use service_kit::{Event, Registry, Runner};
 use tokio::time::{Instant, sleep};
 
 use crate::args::BenchReportsArgs;
@@ -51,7 +51,7 @@ pub struct ReportsReport {
 
 struct OneNode;
 
-impl reporting::Placement for OneNode {
+impl reports::reporting::Placement for OneNode {
     fn hosts(&self, _cell: u32) -> Vec<String> {
         Vec::new()
     }
@@ -112,9 +112,9 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
     let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
     env.clock = Arc::new(clock.clone());
     let (random, count) = (env.random.fork(), u64::from(args.conversations));
-    let (context, memory) = testing::context(env, config::Config::default());
+    let (context, memory) = testing::context(env, platform::config::Config::default());
     let (mut registry, staff) = (Registry::default(), Arc::new(FixedStaff(&[])));
-    reporting::register(&context, &mut registry, staff, Arc::new(OneNode));
+    reports::reporting::register(&context, &mut registry, staff, Arc::new(OneNode));
     Runner::start(&context, registry.workers, registry.jobs);
     let cell = context.store.replica(1).context("the cell is missing")?;
     // The last day is not over, so the conversations span one day less.

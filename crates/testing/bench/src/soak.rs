@@ -27,11 +27,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use cli_core::latency::Percentiles;
+use cli_services::support::latency::Percentiles;
 use futures::StreamExt as _;
 use platform::real::ProcessUsage;
 use platform::{Executor, ResourceUsage as _};
-use requests::limits::{client_connections, client_streams};
+use ports::requests::limits::{client_connections, client_streams};
 use serde::Serialize;
 use testkit::bearer::AuthChannel;
 use testkit::cluster::{ClusterSetup, LocalCluster, SITES};

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
-use cli_core::latency::Percentiles;
+use cli_services::support::latency::Percentiles;
 use client::api::{self, stream_conversation_request, stream_conversation_response};
 use platform::{AbortOnDrop, Executor};
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Compile-time checks of constants that must agree, although their crates do not depend on each
 //! other.
 
-use requests::limits;
+use ports::requests::limits;
 use storage::archive;
 use types::ids;
 
@@ -16,16 +16,16 @@ const _: () = assert!(codec::snapshot::CHUNK_BYTES_MAX < storage::CHUNK_BYTES_MA
 const _: () = assert!(storage::CHUNK_BYTES_MAX < raft::RECEIVE_BYTES_MAX);
 const _: () = assert!(ids::NAME_BYTES_MAX + ids::CUSTOMER_BYTES_MAX < archive::CUSTOMER_BYTES_MAX);
 const _: () = assert!(ids::NAME_BYTES_MAX <= archive::NAME_BYTES_MAX);
-const _: () = assert!(service_kit::PEER_PAYLOAD_BYTES_MAX < forward::link::FRAME_BYTES_MAX);
+const _: () = assert!(kit::PEER_PAYLOAD_BYTES_MAX < cluster::forward::link::FRAME_BYTES_MAX);
 
 // Files and the log assume the same slowest link.
 const _: () =
-    assert!(raft::transfer_time(attachments::LINK_BYTES_PER_S_MIN as usize).as_millis() == 1_000);
+    assert!(raft::transfer_time(files::LINK_BYTES_PER_S_MIN as usize).as_millis() == 1_000);
 
 // A request ID is remembered for longer than the SDK retries.
 const _: () = {
     let retry_ms = client::RETRY_FOR_MAX.as_millis() as u64;
-    assert!(retry_ms < acd::idempotency::IDEMPOTENCY_TTL_MS);
+    assert!(retry_ms < acd::command::idempotency::IDEMPOTENCY_TTL_MS);
     assert!(retry_ms < topology::idempotency::REQUEST_RETENTION_MS);
-    assert!(retry_ms < requests::receipts::REMEMBERED_MS);
+    assert!(retry_ms < ports::requests::shared_records::receipts::REMEMBERED_MS);
 };

@@ -4,9 +4,9 @@
 
 use std::cell::RefCell;
 
-use forward::link;
-use keyring::Keyring;
+use cluster::forward::link;
 use platform::Env;
+use platform::keyring::Keyring;
 use server::Node;
 use testkit::bearer::{AuthChannel, FAR_FUTURE_WALL_MS, with_token};
 

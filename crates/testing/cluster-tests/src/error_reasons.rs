@@ -3,7 +3,7 @@
 //!
 //! The tests fail if a reason has no row, if a scenario does not trigger one of its rows, or if it
 //! triggers a reason that the table does not assign to it. They also check the gRPC code and retry
-//! hint of each reason. Other error details are tested in `requests::errors` and in the state machines'
+//! hint of each reason. Other error details are tested in `ports::requests::errors` and in the state machines'
 //! own tests.
 
 mod access;
@@ -29,7 +29,7 @@ use server::dev::{DevCluster, DevOptions};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use crate::conversations::{formed_with, slow_heartbeat_options};
+use crate::engine::conversations::{formed_with, slow_heartbeat_options};
 
 /// A small routing configuration that can trigger every refusal of the agent API.
 const ROUTING_CONFIG: &str = include_str!("error_reasons/routing.toml");
@@ -178,17 +178,17 @@ rows! {
     Unauthenticated, Unauthenticated, Final, Access;
     TokenExpired, Unauthenticated, Final, Access;
     PermissionDenied, PermissionDenied, Final, Access;
-    SecondFactorRequired, Unauthenticated, Final, (Component("services/administration/auth"));
+    SecondFactorRequired, Unauthenticated, Final, (Component("services/auth"));
     IdentityProviderUnavailable, Unavailable, Final, (Component("../tests/interop/oidc"));
     JoinTokenInvalid, Unauthenticated, Final, Forming;
     NotFound, NotFound, Final, Access;
     AlreadyExists, AlreadyExists, Final, Access;
-    Conflict, Aborted, Retryable, (Component("services/service-kit"));
-    RecordQuotaExceeded, ResourceExhausted, Final, (Component("services/service-kit"));
+    Conflict, Aborted, Retryable, (Component("services/kit"));
+    RecordQuotaExceeded, ResourceExhausted, Final, (Component("services/kit"));
     RequestTimeout, DeadlineExceeded, Retryable, (Component("apps/api"));
-    AlreadyAnswered, FailedPrecondition, Final, (Component("services/help-desk/tickets"));
-    CursorExpired, OutOfRange, Final, (Component("services/help-desk/tickets"));
-    EarlierMailPending, Aborted, Retryable, (Component("services/help-desk/tickets"));
+    AlreadyAnswered, FailedPrecondition, Final, (Component("services/tickets"));
+    CursorExpired, OutOfRange, Final, (Component("services/tickets"));
+    EarlierMailPending, Aborted, Retryable, (Component("services/tickets"));
     ModelAnswerIncomplete, FailedPrecondition, Final, (Component("services/self-service/assist"));
 }
 
@@ -273,7 +273,7 @@ fn every_error_reason_has_one_row_with_a_trigger() {
         std::iter::once(R::Unspecified).chain(ROWS.iter().map(|row| row.0)).collect();
     assert_eq!(reasons, rows);
     for ReasonRow(reason, code, _, by) in ROWS {
-        assert_eq!(*code, requests::errors::code(*reason), "{reason:?}");
+        assert_eq!(*code, ports::requests::errors::code(*reason), "{reason:?}");
         match by {
             Scenario(_) => {}
             BlackBox(file, text, test) => {

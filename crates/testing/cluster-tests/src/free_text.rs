@@ -12,8 +12,8 @@ use platform::memory;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 use tokio::time::timeout;
 
-use crate::archiving::{SEAL_WAIT, evicted};
-use crate::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options};
+use crate::archives::archiving::{SEAL_WAIT, evicted};
+use crate::engine::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options};
 use crate::time::fast_forward;
 
 /// The names of fields that hold an identifier, a token or a value with a fixed syntax.
@@ -488,7 +488,9 @@ async fn every_free_text_field_can_be_read_back() {
         let mut sites = status.stats.iter().flat_map(|stats| &stats.sites);
         sites.any(|site| site.drained.is_some())
     };
-    markers.read_back(&crate::dev_cluster::status_until(&env, &dev.nodes()[0], is_drained).await);
+    markers.read_back(
+        &crate::operations::dev_cluster::status_until(&env, &dev.nodes()[0], is_drained).await,
+    );
 
     let written: BTreeSet<String> =
         markers.fields.iter().map(|(field, _)| (*field).to_owned()).collect();

@@ -14,11 +14,11 @@ use tickets::v1::{
 };
 use tokio::time::sleep;
 
-use crate::archiving::{SEAL_WAIT, evicted};
-use crate::conversations::{
+use crate::archives::archiving::{SEAL_WAIT, evicted};
+use crate::engine::conversations::{
     client_of, formed_with, open_conversation_as, slow_heartbeat_options, start_agent_sessions,
 };
-use crate::multi_cell::start_with_cell_per_site;
+use crate::engine::multi_cell::start_with_cell_per_site;
 use crate::time::fast_forward;
 
 /// Reads every page of a list and returns the IDs. `between` runs after each page but the last,

@@ -28,8 +28,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Status, Streaming};
 
-use crate::conversations::WAIT;
 use crate::credentials::admin_token;
+use crate::engine::conversations::WAIT;
 
 /// The default HTTP/2 window size, which limits the data in flight to a client that does not read.
 const WINDOW_BYTES: u32 = 65_535;

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use public_schemas::SCHEMAS;
 use serde::Deserialize;
 use serde_json::Value;
+use server::public_schemas::SCHEMAS;
 
 use crate::Failure;
 

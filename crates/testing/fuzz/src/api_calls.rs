@@ -4,8 +4,10 @@
 //! log entry must round-trip. Applying commands is fuzzed in `state_machines`.
 
 use acd::command::{AgentStatus, Command, Entry};
-use cell_handlers::convert;
+use cell::handlers::convert;
 use platform::trace::TraceContext;
+use ports::requests::methods::{Dispatch, MethodTable};
+use ports::requests::validate;
 use prost::Message;
 use proto_api::rpc::Rpc as _;
 use proto_api::v1::*;
@@ -13,8 +15,6 @@ use proto_internal::raft::v1::{
     AgentActionRequest, ForwardCall, ForwardRequest, ForwardResponse, ForwardStreamRequest,
     JoinRequest, JoinResponse, forward_request, forward_stream_request,
 };
-use requests::methods::{Dispatch, MethodTable};
-use requests::validate;
 use types::ids::{CellTime, Session};
 
 /// The site of the edge that receives every call.
@@ -124,7 +124,7 @@ fn validate_at_edge(call: &ForwardCall) -> Option<Result<(), Refusal>> {
         ResumeQueueRequest::PATH => validate::supervisor::resume(&call.request()?),
         path => {
             let mut methods = MethodTable::default();
-            methods.add_routed(&cell_handlers::HANDLERS);
+            methods.add_routed(&cell::handlers::HANDLERS);
             match &methods.get(path)?.dispatch {
                 Dispatch::Forward(route) => route(call).map(drop),
                 Dispatch::Local(_) => return None,
@@ -167,14 +167,14 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
         ResumeQueueRequest::PATH => convert::resume(call.request()?),
         SearchArchiveRequest::PATH => {
             let search: SearchArchiveRequest = call.request()?;
-            if let Ok(query) = cell_handlers::archive_query(&search) {
-                assert!(query.size <= requests::limits::ARCHIVE_PAGE.max);
+            if let Ok(query) = cell::handlers::archive_query(&search) {
+                assert!(query.size <= ports::requests::limits::ARCHIVE_PAGE.max);
             }
             return None;
         }
         ListConversationsRequest::PATH => {
             let list: ListConversationsRequest = call.request()?;
-            drop(cell_handlers::PageCursor::parse(&list.page_token));
+            drop(cell::handlers::PageCursor::parse(&list.page_token));
             return None;
         }
         _ => return None,

@@ -8,10 +8,9 @@
 
 pub mod mutate;
 pub mod pack;
+mod storage;
 
 mod api_calls;
-mod archived;
-mod checksums;
 mod classification;
 #[cfg(test)]
 mod corpus_test;
@@ -27,14 +26,10 @@ mod sandbox;
 mod script_test;
 mod server_responses;
 mod sign_ins;
-mod snapshots;
-mod spooled;
 mod state_machines;
 mod texts;
-mod wals;
 
 pub use api_calls::{api_request, forward_frame};
-pub use archived::{archive_files, archive_index, archive_search};
 pub use classification::first_message;
 pub use history::sim_history;
 pub use mail_servers::mail_server;
@@ -44,13 +39,14 @@ pub use phone_calls::{sdp_offer, sip_datagram, sip_response};
 pub use replicas::raft_frame;
 pub use server_responses::server_answer;
 pub use sign_ins::{customer_jwt, oidc_provider};
-pub use snapshots::snapshot_file;
-pub use spooled::kept_message;
 pub use state_machines::{
     archived_conversation, cell_entry, cell_snapshot, control_entry, control_snapshot,
 };
+pub use storage::archived::{archive_files, archive_index, archive_search};
+pub use storage::snapshots::snapshot_file;
+pub use storage::spooled::kept_message;
+pub use storage::wals::{wal_journal, wal_open, wal_scan};
 pub use texts::{config, connection_head, identity, routing_config, tokens};
-pub use wals::{wal_journal, wal_open, wal_scan};
 
 /// Maximum size of a generated input. Longer inputs are not needed to reach any code path.
 pub const INPUT_BYTES_MAX: usize = 16 * 1024;
@@ -86,14 +82,14 @@ targets! {
     cell_snapshot from fixtures::cell_snapshots,
     control_snapshot from fixtures::control_snapshots,
     archived_conversation from fixtures::archived_conversations,
-    wal_scan from wals::seeds,
-    wal_open from wals::seeds,
-    wal_journal from wals::seeds,
-    snapshot_file from snapshots::seeds,
-    kept_message from spooled::seeds,
-    archive_files from archived::file_seeds,
-    archive_index from archived::index_seeds,
-    archive_search from archived::search_seeds,
+    wal_scan from storage::wals::seeds,
+    wal_open from storage::wals::seeds,
+    wal_journal from storage::wals::seeds,
+    snapshot_file from storage::snapshots::seeds,
+    kept_message from storage::spooled::seeds,
+    archive_files from storage::archived::file_seeds,
+    archive_index from storage::archived::index_seeds,
+    archive_search from storage::archived::search_seeds,
     first_message from classification::seeds,
     inbound_mail from mails::mail_seeds,
     mail_html from mails::html_seeds,

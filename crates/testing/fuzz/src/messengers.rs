@@ -9,8 +9,8 @@ use channel_adapter::formatting::{self, Style, Token};
 use channel_adapter::{Adapter, Event, Options, WebhookRequest};
 use data_encoding::{BASE64, HEXLOWER};
 use hyper::{HeaderMap, Method};
-use outbound::signing;
 use platform::memory;
+use platform::outbound::signing;
 use ring::{digest, hmac};
 
 use crate::sandbox::block_on;

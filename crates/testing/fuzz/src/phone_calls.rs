@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use hotline::sip::{Answer, Message};
+use voice::hotline::sip::{Answer, Message};
 
 const CARRIER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 7)), 5062);
 /// What a response may add to the headers that it repeats.
@@ -12,12 +12,12 @@ const RESPONSE_EXTRA_BYTES_MAX: usize = 256;
 /// Fuzzes a datagram that a hotline receives, and the URI of a PBX in its settings.
 pub fn sip_datagram(data: &[u8]) {
     if let Ok(uri) = std::str::from_utf8(data)
-        && let Some(address) = hotline::sip::pbx_address(uri)
+        && let Some(address) = voice::hotline::sip::pbx_address(uri)
     {
         assert!(!uri.contains(['\r', '\n', '>']), "a URI must not end its header");
         assert!(address.port() != 0 && !address.ip().is_multicast());
     }
-    let Some(Message::Request(request)) = hotline::sip::parse(data, CARRIER) else {
+    let Some(Message::Request(request)) = voice::hotline::sip::parse(data, CARRIER) else {
         return;
     };
     let response = request.respond(&Answer::NotFound);
@@ -33,7 +33,7 @@ pub fn sdp_offer(data: &[u8]) {
     let Ok(sdp) = std::str::from_utf8(data) else {
         return;
     };
-    let Ok(offer) = voice::sip::rebuild_offer(sdp) else {
+    let Ok(offer) = voice::asterisk::sip::rebuild_offer(sdp) else {
         return;
     };
     assert!(!offer.contains("\r\n\r\n"), "an offer must not carry a second request");
@@ -48,7 +48,7 @@ pub fn sdp_offer(data: &[u8]) {
 /// Fuzzes what Asterisk responds to an `INVITE`. How the bytes arrive must not change the status.
 pub fn sip_response(data: &[u8]) {
     let status = |stream| {
-        let response = voice::sip::final_response(stream).ok().flatten();
+        let response = voice::asterisk::sip::final_response(stream).ok().flatten();
         response.map(|response| response.status_code.code())
     };
     let whole = status(data);
@@ -97,10 +97,10 @@ mod tests {
     #[test]
     fn seeds_reach_the_invariants() {
         for request in [INVITE, COMPACT_OPTIONS] {
-            let message = hotline::sip::parse(request.as_bytes(), CARRIER);
+            let message = voice::hotline::sip::parse(request.as_bytes(), CARRIER);
             assert!(matches!(message, Some(Message::Request(_))), "{request}");
         }
-        voice::sip::rebuild_offer(OFFER).unwrap();
-        assert!(voice::sip::final_response(RESPONSES.as_bytes()).unwrap().is_some());
+        voice::asterisk::sip::rebuild_offer(OFFER).unwrap();
+        assert!(voice::asterisk::sip::final_response(RESPONSES.as_bytes()).unwrap().is_some());
     }
 }

@@ -7,7 +7,7 @@ use prost::Message;
 use proto_internal::raft::v1::exchange_request::Body as Call;
 use proto_internal::raft::v1::exchange_response::Body as Answer;
 use proto_internal::raft::v1::{ExchangeRequest, ExchangeResponse};
-use raft::wire;
+use raft::transport::wire;
 
 /// Fuzzes a Raft frame. It is decoded as a request if the first byte is even, and as a response
 /// otherwise.

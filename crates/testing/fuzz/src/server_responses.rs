@@ -309,14 +309,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
         seed(3, &ok, &agent_responses()),
     ];
     let refusals = [
-        requests::errors::not_leader(Some(1)),
-        requests::errors::quorum_lost(),
-        requests::errors::outcome_unknown(),
-        requests::errors::node_draining("fra-n1"),
-        requests::errors::message_empty(),
+        ports::requests::errors::not_leader(Some(1)),
+        ports::requests::errors::quorum_lost(),
+        ports::requests::errors::outcome_unknown(),
+        ports::requests::errors::node_draining("fra-n1"),
+        ports::requests::errors::message_empty(),
     ];
     for (refusal, kind) in refusals.into_iter().zip([0, 1, 2, 0, 1]) {
-        seeds.push(seed(kind, &requests::errors::status(refusal), &[]));
+        seeds.push(seed(kind, &ports::requests::errors::status(refusal), &[]));
     }
     seeds
 }
@@ -404,7 +404,7 @@ fn customer_responses() -> Vec<Vec<u8>> {
         Response::Item(customer_item(1)),
         Response::Refused(ConversationStreamRefusal {
             request_id: REQUEST_ID.to_owned(),
-            refusal: Some(requests::errors::outcome_unknown()),
+            refusal: Some(ports::requests::errors::outcome_unknown()),
         }),
         Response::Sent(SendResponse {
             request_id: REQUEST_ID.to_owned(),
@@ -458,7 +458,7 @@ fn agent_responses() -> Vec<Vec<u8>> {
         }),
         Response::Refused(ActionRefused {
             request_id: REQUEST_ID.to_owned(),
-            refusal: Some(requests::errors::quorum_lost()),
+            refusal: Some(ports::requests::errors::quorum_lost()),
             ..ActionRefused::default()
         }),
         Response::Done(ActionDone {

@@ -1,9 +1,9 @@
 //! Fuzzes the tokens that others sign: a customer's JWT, and an identity provider's ID token.
 
-use auth::id_token::{KeySet, identity, is_valid};
 use auth::jwt::Unverified;
-use config::OidcConfig;
+use auth::sign_in::id_token::{KeySet, identity, is_valid};
 use data_encoding::BASE64URL_NOPAD;
+use platform::config::OidcConfig;
 use ring::hmac;
 use serde_json::{Value, json};
 

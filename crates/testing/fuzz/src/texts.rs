@@ -8,7 +8,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use api::edge::merge_pages;
-use config::{Config, ConfigSources, LayeredConfig};
+use platform::config::{Config, ConfigSources, LayeredConfig};
 use platform::memory::MemoryDisk;
 use platform::trace::{TraceContext, TraceParent};
 use platform::{BoxConn, ConnPurpose, PREAMBLE_BYTES};
@@ -18,8 +18,8 @@ use storage::{DataDir, NodeIdentity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::ids::{CellId, ConversationId, OfferId, QueueId, RequestId};
 
-use crate::checksums;
 use crate::sandbox::{block_on, env, write_file};
+use crate::storage::checksums;
 
 /// Fuzzes a routing configuration in TOML.
 pub fn routing_config(data: &[u8]) {
@@ -46,7 +46,7 @@ pub fn routing_config(data: &[u8]) {
         assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
     }
     // The node's parser also validates hours, time zones, patterns and phrases.
-    match engine_requests::config_diff::parse(text) {
+    match cell::requests::config_diff::parse(text) {
         Ok(config) => assert_eq!(
             validated.as_ref(),
             Ok(&config),
@@ -138,12 +138,12 @@ pub fn tokens(data: &[u8]) {
         assert!(id.tag() > 0);
     }
     drop((
-        requests::validate::request_id(text),
-        requests::validate::conversation(text),
-        requests::validate::offer(text),
+        ports::requests::validate::request_id(text),
+        ports::requests::validate::conversation(text),
+        ports::requests::validate::offer(text),
     ));
-    if let Ok(Some(cursor)) = cell_handlers::PageCursor::parse(text) {
-        assert_eq!(cell_handlers::PageCursor::parse(&cursor.token()), Ok(Some(cursor)));
+    if let Ok(Some(cursor)) = cell::handlers::PageCursor::parse(text) {
+        assert_eq!(cell::handlers::PageCursor::parse(&cursor.token()), Ok(Some(cursor)));
     }
     let cells = [1, 2, u32::MAX].map(CellId);
     if let Ok(cursors) = merge_pages::cell_cursors(&cells, 2, text) {
@@ -155,7 +155,7 @@ pub fn tokens(data: &[u8]) {
     }
     let search =
         SearchArchiveRequest { page_token: text.to_owned(), ..SearchArchiveRequest::default() };
-    if let Ok(query) = cell_handlers::archive_query(&search) {
+    if let Ok(query) = cell::handlers::archive_query(&search) {
         assert_eq!(query.after.is_none(), text.is_empty());
     }
     if let Ok(TraceParent::Sampled(trace)) = text.parse() {

@@ -1,6 +1,6 @@
 //! The fixture for the unit tests of services. Only tests depend on this crate.
 //!
-//! A [`TestNode`] runs one service on the in-memory stores of [`service_kit::testing`]. A service's
+//! A [`TestNode`] runs one service on the in-memory stores of [`kit::testing`]. A service's
 //! own fixture wraps the node, and adds only its fakes and its requests.
 //!
 //! ```text
@@ -11,6 +11,7 @@
 //! node.call(v1::ListRegionsRequest {}).await?;
 //! ```
 
+pub mod fake_mail;
 mod links;
 mod node;
 

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use proto_api::v1::{Attachment, Principal, Refusal};
-use requests::errors::{internal, not_found};
-use service_kit::{
+use kit::{
     Address, AssetKind, Dimension, History, HistoryRows, KeptFiles, MeasureQuery, MeasureRow,
     QueueDemand, RegionWaits, StatusPeriod, hex,
 };
+use parking_lot::Mutex;
+use ports::requests::errors::{internal, not_found};
+use proto_api::v1::{Attachment, Principal, Refusal};
 
 type Rows<T> = Result<HistoryRows<T>, Refusal>;
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
+use kit::testing::{self, MemoryCluster, MemoryStore};
+use kit::{Declare, Dispatcher, Event, Registry, Runner, ServiceContext};
 use platform::Env;
+use platform::config::Config;
 use platform::memory::{self, ManualClock};
 use ports::CallResult;
+use ports::requests::methods::{BoundHandlers, Dispatch, Handlers};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{BoundHandlers, Dispatch, Handlers};
-use service_kit::testing::{self, MemoryCluster, MemoryStore};
-use service_kit::{Declare, Dispatcher, Event, Registry, Runner, ServiceContext};
 use types::ids::{AccountId, SiteId};
 use types::routing_config::{Residency, RoutingConfig};
 
@@ -189,13 +189,13 @@ impl TestNode {
 
     /// Records that a user's password was reset after everything that a test's callers have set up.
     pub async fn reset_password(&self, user: &str) {
-        let mut writes = service_kit::Transaction::default();
-        writes.put(&service_kit::PasswordHistory {
+        let mut writes = kit::Transaction::default();
+        writes.put(&kit::PasswordHistory {
             user: user.to_owned(),
             changed_generation: 1,
             reset_generation: 1,
         });
-        let committed = self.context.store.commit(service_kit::CONTROL_GROUP, writes).await;
+        let committed = self.context.store.commit(kit::CONTROL_GROUP, writes).await;
         committed.expect("the control group has a quorum");
     }
 }

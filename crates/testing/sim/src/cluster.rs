@@ -11,20 +11,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
+use kit::ServiceContext;
 use parking_lot::Mutex;
+use platform::config::Config;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
 use platform::{Compute, Env, Random};
 use prost::Message as _;
 use proto_internal::raft::v1::RollbackGuardFile;
 use server::{InitOptions, JoinTokens, NodeError, NodeInspector, init};
-use service_kit::ServiceContext;
 use tokio::time::sleep;
 use topology::placement::{cells_of_node, control_voters};
 use types::ids::NodeId;
 
 use crate::checker::{Checker, ViolationReport};
-use crate::invariants::{fatal_errors, rollback_detected};
+use crate::invariants::consensus::{fatal_errors, rollback_detected};
 use crate::params::RunParams;
 use crate::provider::Provider;
 use crate::world::{HostId, Termination, World, address};

@@ -53,56 +53,22 @@
 //! | `disconnects_detected` | Customer disconnects are detected. |
 //! | `credentials` | Valid tokens are accepted, and revoked API keys are refused. |
 
-pub mod acknowledged_present;
-pub mod archive_quorum;
-pub mod cell_time;
-pub mod committed_immutable;
-pub mod committed_on_quorum;
+pub mod consensus;
 pub mod credentials;
-pub mod customer_attributes;
-pub mod deterministic_state;
-pub mod disconnects_detected;
-pub mod due_deadlines_fire;
-pub mod election_safety;
 pub mod erasure_final;
 pub mod facts;
-pub mod fatal_errors;
-pub mod files_bounded;
 #[cfg(test)]
 pub(crate) mod fixtures;
-pub mod handover_list_complete;
-pub mod idempotent_requests;
-pub mod leader_completeness;
-pub mod local_reads;
-pub mod log_matching;
-pub mod monotonic_reads;
-pub mod no_duplicates;
-pub mod no_gap;
-pub mod no_halts;
+pub mod messages;
 pub mod no_panics;
-pub mod node_ids_unique;
-pub mod offers_private;
 pub mod owners_kept;
-pub mod proposal_term;
 pub mod records_consistent;
-pub mod refusal_final;
-pub mod remote_capacity_reserved;
-pub mod remote_requests_kept;
 pub mod reports_match_clocks;
 pub mod requests_answered;
 #[cfg(test)]
 mod requests_answered_test;
-pub mod restart_durability;
-pub mod rollback_detected;
-pub mod same_transcripts;
-pub mod single_cell;
+pub mod routing;
 pub mod site_loss_survived;
-pub mod spool_delivered;
-pub mod stale_actions_fenced;
-pub mod stats_match_state;
-pub mod stream_contiguous;
-pub mod waiting_noticed;
-pub mod waiting_served;
 
 /// A failed check: the name of the invariant and a description of what was observed.
 pub type CheckFailure = (&'static str, String);

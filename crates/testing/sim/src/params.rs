@@ -7,7 +7,7 @@ use std::fmt;
 
 use platform::Random;
 use server::TimingProfile;
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 
 /// Runs of at least this many hours use a night workload: distant regions, little traffic and
 /// infrequent faults. This lets timers of minutes or hours expire.

@@ -16,9 +16,9 @@ use channel_adapter::{
     Unauthentic, Webhook, WebhookRequest,
 };
 use channels::v1::ChannelSettings;
+use kit::Address;
 use parking_lot::Mutex;
 use platform::{Env, Random};
-use service_kit::Address;
 use tokio::time::sleep;
 
 use crate::checker::Checker;

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use acd::command::idempotency::IDEMPOTENCY_TTL_MS;
 use acd::conversation::Conversation;
-use acd::idempotency::IDEMPOTENCY_TTL_MS;
+use kit::Purges;
 use platform::memory::{MemoryDisk, Unsynced};
-use service_kit::Purges;
 use types::ids::{CellId, ConversationId};
 
 use crate::checker::conversation::HistoryReport;
@@ -23,9 +23,9 @@ use crate::checker::history::Outcome;
 use crate::checker::{Checker, ViolationReport};
 use crate::cluster::{Cluster, ExitReason, check_fatal_error};
 use crate::faults::{Fault, FaultInjector, FaultKind};
-use crate::invariants::due_deadlines_fire::{self, DueDeadlines};
+use crate::invariants::messages::spool_delivered;
 use crate::invariants::requests_answered::TicketCoverage;
-use crate::invariants::spool_delivered;
+use crate::invariants::routing::due_deadlines_fire::{self, DueDeadlines};
 use crate::load::{self, SimOperator, WorkloadState};
 use crate::params::RunParams;
 use crate::trace::Trace;

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use types::ids::CellId;
 
 use crate::checker::{Checker, ViolationReport};
-use crate::invariants::proposal_term;
+use crate::invariants::consensus::proposal_term;
 
 /// Interval between leadership checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acd::command::reply::CommandResult;
 use acd::command::{Actor, AgentStatus, Command, LogIn, Open, Send};
-use acd::reply::CommandResult;
-use actors::{CellDeps, CellHandle, ClientEdge, FaultAttribution};
+use cell::actors::{CellDeps, CellHandle, ClientEdge, FaultAttribution};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -74,7 +74,7 @@ impl CellFixture {
 
     /// Starts a cell with the sample routing configuration, modified by `change`.
     pub async fn with_config(change: impl FnOnce(&mut RoutingConfig)) -> Self {
-        let fixture = Self::start(|_| {}, actors::Archives::none(), change);
+        let fixture = Self::start(|_| {}, cell::actors::Archives::none(), change);
         fixture.group.lead(1);
         fixture.wait_for_config().await;
         fixture
@@ -92,11 +92,11 @@ impl CellFixture {
     /// Starts a node that has no leader yet. `disk` sets up the state that an earlier process left
     /// behind.
     pub fn before_any_leader(disk: impl FnOnce(&LocalGroup)) -> Self {
-        Self::start(disk, actors::Archives::none(), |_| {})
+        Self::start(disk, cell::actors::Archives::none(), |_| {})
     }
 
     /// Starts a cell with the sample routing configuration and the given archives.
-    pub async fn with_archives(archives: actors::Archives) -> Self {
+    pub async fn with_archives(archives: cell::actors::Archives) -> Self {
         let fixture = Self::start(|_| {}, archives, |_| {});
         fixture.group.lead(1);
         fixture.wait_for_config().await;
@@ -105,10 +105,10 @@ impl CellFixture {
 
     fn start(
         disk: impl FnOnce(&LocalGroup),
-        archives: actors::Archives,
+        archives: cell::actors::Archives,
         change: impl FnOnce(&mut RoutingConfig),
     ) -> Self {
-        let (replica, view) = actors::replica(CellId(1), platform::TimerClock::default());
+        let (replica, view) = cell::actors::replica(CellId(1), platform::TimerClock::default());
         let group = Arc::new(LocalGroup::new(replica));
         disk(&group);
         let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
@@ -121,7 +121,7 @@ impl CellFixture {
         }));
         let faults = Arc::new(FakeFaults::default());
         let stop = CancellationToken::new().drop_guard();
-        let (cell, task) = actors::start_standalone(CellDeps {
+        let (cell, task) = cell::actors::start_standalone(CellDeps {
             cell: CellId(1),
             env: platform::memory::env(1),
             group: group.clone(),
@@ -217,7 +217,7 @@ impl CellFixture {
             let config = cell.state().routing_config().expect("a routing configuration is active");
             let requires = &config.queues[queue].requires;
             let mut agents = cell.state().agents();
-            let found = agents.find(|agent| acd::capacity::is_eligible(agent, requires));
+            let found = agents.find(|agent| acd::agent::capacity::is_eligible(agent, requires));
             found.expect("an eligible agent exists").name.clone()
         })
     }

@@ -4,8 +4,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use acd::command::reply::Reply;
 use acd::command::{Command, LeaderStarted};
-use acd::reply::Reply;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ports::{

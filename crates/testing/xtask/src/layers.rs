@@ -14,22 +14,29 @@ pub use check::check;
 pub use graph::Graph;
 
 /// The groups in layer order. A crate may depend only on its own group and on earlier groups.
-pub const GROUPS: &[&str] =
-    &["base", "protocol", "model", "consensus", "routing", "node", "services", "apps", "testing"];
+pub const GROUPS: &[&str] = &["base", "protocol", "model", "engine", "services", "apps", "testing"];
 /// The crates that any other may list as a dev-dependency, regardless of group.
-pub const TESTKITS: &[&str] = &["testkit", "service-testkit", "fake-mail"];
-/// The crate through which services use each other.
-pub const SERVICE_KIT: &str = "service-kit";
-/// The crates in `services` that the other services may depend on.
-pub const SERVICE_LIBRARIES: &[&str] = &[
-    SERVICE_KIT,
+pub const TESTKITS: &[&str] = &["testkit", "service-testkit"];
+/// The crates in `services`, in layer order. A service may depend only on earlier ones.
+pub const SERVICES: &[&str] = &[
+    "kit",
+    "interchange",
     "channel-adapter",
     "channel-mail",
-    "inbox-stream",
-    "ticket-integration",
-    "ticket-model",
-    "ticket-records",
-    "ticket-redaction",
+    "channel-messengers",
+    "channel-simulator",
+    "files",
+    "customers",
+    "channels",
+    "tickets",
+    "reports",
+    "contact",
+    "self-service",
+    "voice",
+    "workforce",
+    "auth",
+    "migration",
+    "admin",
 ];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
@@ -51,17 +58,17 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "types",
-        imports: &["mutants", "text", "time-units"],
+        imports: &["mutants"],
         reason: "domain logic must not depend on encoding or I/O",
     },
     AllowedImports {
         name: "acd",
-        imports: &["mutants", "records", "text", "time-units", "types"],
+        imports: &["mutants", "records", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "records", "text", "time-units", "types"],
+        imports: &["mutants", "records", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
@@ -71,12 +78,12 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "opening-hours",
-        imports: &["time-units"],
+        imports: &["types"],
         reason: "several crates use time zones and schedules, so it must not depend on them",
     },
     AllowedImports {
         name: "classifier",
-        imports: &["text"],
+        imports: &["types"],
         reason: "text classification must not depend on its callers",
     },
     AllowedImports {
@@ -107,16 +114,16 @@ pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
         reason: "messages are plain data that tools must be able to read without a network stack",
     },
     ForbiddenDeps {
-        crates: &["actors", "router", "services/", "api"],
+        crates: &["cell", "services/", "api"],
         except: &[],
         forbidden: &["raft", "storage", "openraft", "sled"],
         reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
     },
     ForbiddenDeps {
-        crates: &["requests", "services/"],
+        crates: &["ports", "services/"],
         // It parses the active `routing.toml` with `codec`.
         except: &["auth"],
-        forbidden: &["acd", "actors", "router", "topology", "codec"],
+        forbidden: &["acd", "cell", "topology", "codec"],
         reason: "a change to the engine must not rebuild the services",
     },
 ];
@@ -165,12 +172,14 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     ConfinedPackage {
         package: "tonic*",
         allowed_in: &[
-            "outbound",
-            "telemetry",
+            "platform",
             "grpc",
             "client",
             "raft",
-            "node/",
+            "ports",
+            "listener",
+            "cell",
+            "cluster",
             "services/",
             "apps/",
             "testing/",
@@ -198,7 +207,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "anyhow",
-        allowed_in: &["cli", "cli-core", "cli-services", "testing/"],
+        allowed_in: &["cli", "cli-services", "demo", "testing/"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },
@@ -239,10 +248,8 @@ pub const PURE: &[PureCrates] = &[
             "serde_derive",
             "siphasher",
             "smallvec",
-            "text",
             "thiserror",
             "thiserror-impl",
-            "time-units",
             "tinyvec",
             "tld",
             "triomphe",
@@ -304,10 +311,8 @@ pub const PURE: &[PureCrates] = &[
             "smallvec",
             "spin",
             "stable_deref_trait",
-            "text",
             "thiserror",
             "thiserror-impl",
-            "time-units",
             "tinyvec",
             "tld",
             "toml",

@@ -1,7 +1,7 @@
 //! The responses to failed Connect calls.
 
 use listener::connect_error::{retry_after_ms, to_json, translate};
-use requests::errors::REASON_HEADER;
+use ports::requests::errors::REASON_HEADER;
 use serde_json::json;
 use tonic::codegen::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use tonic::codegen::http::{HeaderValue, StatusCode};

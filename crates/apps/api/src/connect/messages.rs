@@ -3,10 +3,10 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
+use ports::requests::errors::{RefusalExt as _, internal, refusal, status};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use proto_api::v1::ErrorReason;
-use requests::errors::{RefusalExt as _, internal, refusal, status};
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 use tonic::service::AxumBody;

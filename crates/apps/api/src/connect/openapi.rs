@@ -276,7 +276,7 @@ mod tests {
     const SETTINGS: &str = "antiphon.hotline.v1.HotlineSettings";
 
     fn hotline_pool() -> DescriptorPool {
-        DescriptorPool::decode(hotline::v1::SCHEMA.descriptors).unwrap()
+        DescriptorPool::decode(voice::hotline::v1::SCHEMA.descriptors).unwrap()
     }
 
     #[test]
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn message_in_a_response_only_describes_its_limits() {
-        let document = document(&hotline_pool(), &[&hotline::v1::SCHEMA]);
+        let document = document(&hotline_pool(), &[&voice::hotline::v1::SCHEMA]);
         let settings = &document["components"]["schemas"][SETTINGS];
         assert_eq!(settings["required"], json!([]));
         assert!(settings["properties"]["number"].get("maxLength").is_none());

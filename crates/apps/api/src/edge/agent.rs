@@ -3,19 +3,25 @@
 //! A unary action is forwarded as the equivalent stream action to the cell that handles it. The
 //! leader's handlers are in `cell-handlers`.
 
-use cell_handlers::acts_as_self;
+mod delivered;
+mod explain;
+mod fan_in;
+mod identity;
+pub(crate) mod stream;
+
+use cell::handlers::acts_as_self;
+use ports::requests::errors::internal;
+use ports::requests::methods::Handlers;
+use ports::requests::metrics::trace_parent;
+use ports::requests::validate;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
-use requests::errors::internal;
-use requests::methods::Handlers;
-use requests::metrics::trace_parent;
-use requests::validate;
 use tonic::{Request, Status, Streaming};
 
-use super::agent_stream::AgentStreamKind;
+use super::Edge;
+use super::agent::stream::AgentStreamKind;
 use super::stream::{self, Responses};
-use super::{Edge, agent_identity};
 use crate::grpc_web::inbound_stream;
 
 pub(super) fn declare(handlers: &mut Handlers<Edge>) {
@@ -88,11 +94,11 @@ impl Edge {
     ) -> Result<PickConversationResponse, Refusal> {
         let principal = call.principal.as_deref();
         let mut request = request.clone();
-        agent_identity::bind_name(principal, &mut request.agent)?;
-        let cell = cell_handlers::convert::pick(&request)?.conversation.cell;
+        identity::bind_name(principal, &mut request.agent)?;
+        let cell = cell::handlers::convert::pick(&request)?.conversation.cell;
         let mut result = self.forward(cell.0, &request, call).await;
         if let (Err(refused), true) = (&mut result, acts_as_self(principal)) {
-            agent_identity::conceal(refused);
+            identity::conceal(refused);
         }
         result
     }
@@ -105,7 +111,7 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<AgentActionResponse, Refusal> {
         let principal = call.principal.as_deref();
-        agent_identity::bind(principal, &mut action)?;
+        identity::bind(principal, &mut action)?;
         validate::unary_action(&action)?;
         let agent = validate::action_fields(&action).agent;
         let cell =
@@ -114,7 +120,7 @@ impl Edge {
         let request = AgentActionRequest { action };
         let mut result = self.forward(cell.0, &request, call).await;
         if let (Err(refused), true) = (&mut result, acts_as_self(principal)) {
-            agent_identity::conceal(refused);
+            identity::conceal(refused);
         }
         result
     }

@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cell_handlers::{actor_name, acts_as_self};
+use cell::handlers::{actor_name, acts_as_self};
 use futures::FutureExt as _;
+use ports::requests::errors::{audit_buffer_full, internal, message_malformed};
+use ports::requests::shared_records::customer_records::identity_id;
+use ports::requests::{normalize, validate};
 use ports::{AuditEvent, AuditLog, CallResult, Caller};
 use prost_reflect::{DynamicMessage, Kind, Value};
 use proto_api::rpc::{Audit, RpcInfo, Schema};
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::customer_records::identity_id;
-use requests::errors::{audit_buffer_full, internal, message_malformed};
-use requests::{normalize, validate};
 
 use super::RequestTypes;
 use super::request_types::split_fields;

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platform::trace::{TRACEPARENT, TraceContext};
+use ports::requests::access::staff_scope::StaffScope;
+use ports::requests::errors::{self, RefusalExt, refusal};
+use ports::requests::methods::{Dispatch, Method, MethodTable, Target};
+use ports::requests::{CONTROL_GROUP, limits};
 use ports::{CallResult, Caller, Dispatcher};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{self, RefusalExt, refusal};
-use requests::methods::{Dispatch, Method, MethodTable, Target};
-use requests::staff_scope::StaffScope;
-use requests::{CONTROL_GROUP, limits};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 

@@ -5,11 +5,11 @@
 //! control group, for comparison. `codec` defines the file format and the control group activates
 //! new versions.
 
-use engine_requests::config_diff;
+use cell::requests::config_diff;
+use ports::requests::methods::Handlers;
+use ports::requests::{CONTROL_GROUP, limits, validate};
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
-use requests::{CONTROL_GROUP, limits, validate};
 use types::routing_config::RoutingConfig;
 
 use super::Edge;

@@ -2,15 +2,15 @@
 //!
 //! The other calls go straight to the conversation's cell, and are declared in `cell-handlers`.
 
+use ports::requests::access::customer_access::CustomerAccess;
+use ports::requests::methods::Handlers;
+use ports::requests::metrics::trace_parent;
+use ports::requests::{normalize, validate};
 use proto_api::v1::{
     OpenRequest, OpenResponse, Principal, Refusal, StreamConversationRequest,
     StreamConversationResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::customer_access::CustomerAccess;
-use requests::methods::Handlers;
-use requests::metrics::trace_parent;
-use requests::{normalize, validate};
 use tonic::{Request, Status, Streaming};
 
 use super::Edge;

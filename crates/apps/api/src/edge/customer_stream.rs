@@ -3,6 +3,8 @@
 //! A refused request does not end the stream. The cursor is the sequence number of the last item
 //! delivered to the client. `stream` moves the messages and `leader` handles them.
 
+use ports::requests::errors::{field_invalid, refusal, stream_protocol};
+use ports::requests::validate;
 use prost::Message as _;
 use proto_api::v1::stream_conversation_request::Request;
 use proto_api::v1::stream_conversation_response::Response;
@@ -13,8 +15,6 @@ use proto_api::v1::{
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
-use requests::errors::{field_invalid, refusal, stream_protocol};
-use requests::validate;
 
 use super::Edge;
 use super::stream::{EndKind, InboundVerdict, StreamKind};

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
+use ports::requests::errors;
 use proto_api::rpc::encode;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse};
-use requests::errors;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-use cell_handlers::{CellLocator, SingleCell, StatsSource};
+use cell::handlers::{CellLocator, SingleCell, StatsSource};
 use futures::{Stream, StreamExt};
-use platform::{Executor, mailbox};
+use platform::Executor;
+use platform::tasks::mailbox;
+use ports::requests::StatsDetail;
+use ports::requests::methods::MethodTable;
 use ports::{
     CallResult, ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin, OpenedStream, StreamRequest,
     StreamResponse,
@@ -21,8 +24,6 @@ use proto_api::v1::{
     VerifyCellResponse,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
-use requests::StatsDetail;
-use requests::methods::MethodTable;
 use tokio::sync::watch;
 use tonic::{Request, Status};
 use types::ids::CellId;
@@ -219,8 +220,8 @@ impl Edge {
     /// Returns the method table as the `server` crate assembles it.
     pub(crate) fn full_method_table(&self) -> MethodTable {
         let mut methods = self.method_table();
-        methods.add_routed(&control_plane::handler::HANDLERS);
-        methods.add_routed(&node_admin::HANDLERS);
+        methods.add_routed(&cluster::control_plane::handler::HANDLERS);
+        methods.add_routed(&cluster::node_admin::HANDLERS);
         methods
     }
 
@@ -234,7 +235,7 @@ impl Edge {
             request.metadata(),
             ports::Caller::default(),
         );
-        decode_response(result.await).map_err(requests::errors::status)
+        decode_response(result.await).map_err(ports::requests::errors::status)
     }
 }
 
@@ -261,7 +262,7 @@ pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
 pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<FakeDeps>) {
     let fake = Arc::new(FakeDeps::default());
     let random = platform::Random::from_seed(1);
-    let keyring = keyring::Keyring::generate(&random);
+    let keyring = platform::keyring::Keyring::generate(&random);
     let edge = Edge::new(EdgeDeps {
         page_tokens: super::PageTokens::new([&proto_api::v1::SCHEMA], keyring, random),
         request_types: super::RequestTypes::new([&proto_api::v1::SCHEMA]),
@@ -277,7 +278,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         locator,
         address_forms: fake.clone(),
         streams: StreamRegistry::new(2),
-        rpc: Arc::new(requests::metrics::RpcMetrics::new([&proto_api::v1::SCHEMA])),
+        rpc: Arc::new(ports::requests::metrics::RpcMetrics::new([&proto_api::v1::SCHEMA])),
         tracer: platform::Tracer::default(),
         clock: Arc::new(platform::memory::ManualClock::default()),
     });

@@ -15,11 +15,11 @@ use std::task::{Context, Poll};
 use futures::{Stream, StreamExt};
 use platform::Tracer;
 use platform::trace::{SpanKind, TraceParent};
+use ports::requests::errors::{request_too_large, stream_protocol};
+use ports::requests::limits;
 use ports::{ClientStream, StreamRequest, TracedRequest};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::forward_stream_request;
-use requests::errors::{request_too_large, stream_protocol};
-use requests::limits;
 use tonic::{Code, Status};
 
 use super::registry::{ClientStreamPhase, Direction, StreamSignal};

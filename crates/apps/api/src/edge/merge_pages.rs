@@ -6,10 +6,10 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use ports::requests::errors::invalid_page_token;
+use ports::requests::limits;
 use proto_api::rpc::encode;
 use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
-use requests::errors::invalid_page_token;
-use requests::limits;
 use types::ids::CellId;
 
 /// The rows that one cell has under one spelling of the customer that a list is about.

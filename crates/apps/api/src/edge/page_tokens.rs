@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use keyring::Keyring;
-use keyring::token::{self, TokenPurpose};
 use platform::Random;
+use platform::keyring::Keyring;
+use platform::keyring::token::{self, TokenPurpose};
 use ports::CallResult;
+use ports::requests::errors::{internal, invalid_page_token, message_malformed};
 use prost::encoding::string;
 use proto_api::rpc::{PageFields, Schema};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, invalid_page_token, message_malformed};
 
 use super::request_types::{Field, split_fields};
 

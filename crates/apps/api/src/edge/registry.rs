@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
+use ports::requests::errors::node_full;
 use proto_api::v1::Refusal;
-use requests::errors::node_full;
 use tokio::time::Instant;
 
 /// Counts, limits and drains client streams. Cheap to clone.

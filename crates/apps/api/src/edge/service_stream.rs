@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use ports::Caller;
+use ports::requests::errors::{for_customer, node_draining, status};
+use ports::requests::methods::StreamHandler;
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{for_customer, node_draining, status};
-use requests::methods::StreamHandler;
 use tonic::Status;
 
 use super::Edge;

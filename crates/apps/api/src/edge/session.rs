@@ -4,11 +4,11 @@
 //! have learned of it outside its session, from a link, a stream or a webhook.
 
 use bytes::Bytes;
+use ports::requests::errors::field_invalid;
+use ports::requests::methods::Method;
 use ports::{CONTROL_GROUP, CallResult, Caller, Scope, catch_up};
 use proto_api::session::{Positions, SESSION_HEADER, SessionToken};
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::field_invalid;
-use requests::methods::Method;
 use tonic::metadata::MetadataMap;
 
 use super::Edge;

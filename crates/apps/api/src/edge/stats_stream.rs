@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use futures::stream;
+use ports::requests::access::staff_scope::StaffScope;
+use ports::requests::errors::{node_draining, status};
+use ports::requests::{StatsDetail, limits};
 use proto_api::v1::watch_realtime_stats_response::Response;
 use proto_api::v1::{
     ErrorReason, Principal, RealtimeStats, StreamEnded, WatchRealtimeStatsRequest,
     WatchRealtimeStatsResponse,
 };
-use requests::errors::{node_draining, status};
-use requests::staff_scope::StaffScope;
-use requests::{StatsDetail, limits};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;

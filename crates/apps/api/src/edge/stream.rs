@@ -16,13 +16,13 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use platform::trace::{SpanKind, TraceContext, TraceParent};
+use ports::requests::errors::{self, internal, node_draining, not_leader, stream_protocol};
+use ports::requests::limits;
 use ports::{Caller, OpenedStream, ResponseStream, StreamResponse};
 use proto_api::v1::{ErrorReason, Principal, Refusal, StreamEnded};
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
-use requests::errors::{self, internal, node_draining, not_leader, stream_protocol};
-use requests::limits;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tonic::Status;
 

@@ -6,15 +6,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cell_handlers::convert;
+use cell::handlers::convert;
 use futures::future::join_all;
+use ports::requests::access::staff_scope::StaffScope;
+use ports::requests::errors::{field_invalid, no_routing_config, partially_applied};
+use ports::requests::methods::{Handler, Handlers};
+use ports::requests::{limits, normalize, validate};
 use proto_api::rpc::Rpc;
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, no_routing_config, partially_applied};
-use requests::methods::{Handler, Handlers};
-use requests::staff_scope::StaffScope;
-use requests::{limits, normalize, validate};
 use types::ids::CellId;
 
 use super::Edge;
@@ -61,7 +61,7 @@ pub(super) fn declare(handlers: &mut Handlers<Edge>) {
 ///
 /// Panics if the cells have no handler for the method, which fails every test that builds the table.
 fn all_cells<R: Rpc>(handlers: &mut Handlers<Edge>, handler: Handler<Edge, R>) {
-    assert!(cell_handlers::HANDLERS.contains(R::PATH), "cells do not handle {}", R::PATH);
+    assert!(cell::handlers::HANDLERS.contains(R::PATH), "cells do not handle {}", R::PATH);
     handlers.add::<R>(handler);
 }
 
@@ -283,7 +283,7 @@ impl Edge {
         }
         let config = self.stats_source().routing_config().ok_or_else(no_routing_config)?;
         let scope = StaffScope::of(call.principal.as_deref());
-        let plans = router::AgentPlans::read(&self.stats_source().control_records());
+        let plans = cell::router::AgentPlans::read(&self.stats_source().control_records());
         Ok(shifts::shifts(&config, &plans, &request, &scope))
     }
 

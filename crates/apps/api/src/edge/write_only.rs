@@ -11,12 +11,12 @@
 //! the option `outcome`.
 
 use bytes::Bytes;
+use ports::requests::methods::Method;
 use prost::Message as _;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value,
 };
 use proto_api::v1::{Principal, Role};
-use requests::methods::Method;
 
 use super::RequestTypes;
 
@@ -101,9 +101,9 @@ fn is_outcome(message: &MessageDescriptor) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ports::requests::methods::Dispatch;
     use proto_api::rpc::{Rpc, encode};
     use proto_api::v1::*;
-    use requests::methods::Dispatch;
 
     use super::*;
 

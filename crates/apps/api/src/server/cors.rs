@@ -21,8 +21,8 @@ use crate::grpc_web::tag_grpc_web;
 const EXPOSED_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static(proto_api::CALL_ID_HEADER),
     HeaderName::from_static(proto_api::session::SESSION_HEADER),
-    HeaderName::from_static(requests::errors::REASON_HEADER),
-    HeaderName::from_static(requests::errors::CUSTOMER_TEXT_HEADER),
+    HeaderName::from_static(ports::requests::errors::REASON_HEADER),
+    HeaderName::from_static(ports::requests::errors::CUSTOMER_TEXT_HEADER),
     HeaderName::from_static("retry-after"),
     HeaderName::from_static("grpc-status"),
     HeaderName::from_static("grpc-message"),

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http_body_util::BodyExt as _;
-use requests::errors::{message_malformed, request_too_large, status};
+use ports::requests::errors::{message_malformed, request_too_large, status};
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::service::AxumBody;
 use tonic::{Code, Status};

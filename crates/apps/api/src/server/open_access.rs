@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::RateLimitConfig;
 use listener::Health;
 use platform::Executor;
+use platform::config::RateLimitConfig;
 use ports::{Authenticator, ControlBarrier};
 use proto_api::v1::{Principal, Refusal, Role};
 use tokio::sync::watch;
@@ -52,7 +52,7 @@ pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
         control_barrier: Arc::new(NeverBehind),
         is_control_behind: watch::channel(false).1,
         rate_limits: RateLimitConfig::default(),
-        anonymous: config::AnonymousConfig::default(),
+        anonymous: platform::config::AnonymousConfig::default(),
         trusted_proxies: Vec::new(),
         executor: Executor::new("test", tokio::runtime::Handle::current()),
     };

@@ -67,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn first_request_lists_the_services() {
-        let schemas = vec![&proto_api::v1::SCHEMA, &hotline::v1::SCHEMA];
+        let schemas = vec![&proto_api::v1::SCHEMA, &voice::hotline::v1::SCHEMA];
         let routes = Routes::from(add_routes(Router::new(), schemas));
         let request = ServerReflectionRequest {
             host: String::new(),

@@ -2,9 +2,9 @@
 
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use ports::requests::{PUBLIC_PACKAGE, limits};
 use prost::Message as _;
 use proto_api::v1::{CheckRoutingConfigRequest, OpenRequest, SendRequest};
-use requests::{PUBLIC_PACKAGE, limits};
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, StatusCode, Version, request};
 use tonic::{Code, Status};

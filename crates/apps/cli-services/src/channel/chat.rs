@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
-use cli_core::labels::state_label;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState, author};
 use tokio::time::{Instant, sleep};
+
+use crate::support::OutputFormat;
+use crate::support::args::ConnectionArgs;
+use crate::support::connection::CliConnection;
+use crate::support::error::CliError;
+use crate::support::labels::state_label;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REPLY_WAIT: Duration = Duration::from_secs(20);
@@ -40,7 +41,7 @@ pub(super) struct ChatArgs {
 pub(super) async fn run(args: ChatArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let account = args.account;
-    let listed = conn.client.call(bots::v1::ListBotsRequest {}).await?;
+    let listed = conn.client.call(self_service::bots::v1::ListBotsRequest {}).await?;
     let stored = listed.bots.into_iter().find(|stored| stored.account == account);
     if !stored.and_then(|stored| stored.bot).is_some_and(|bot| bot.enabled) {
         let error = CliError::new(format!("{account} has no enabled bot"));

@@ -5,15 +5,15 @@ use std::fmt::Write as _;
 
 use channels::v1::{self as api, CheckResult, CheckSubject, ProblemCause, WebhookState};
 use clap::Args;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, or_dash, render_table};
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
 
 use super::health_label;
+use crate::support::args::ConnectionArgs;
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, or_dash, render_table};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 const UNKNOWN_SUBSCRIPTION: &str = "
 subscription: the provider does not say whether it delivers messages here

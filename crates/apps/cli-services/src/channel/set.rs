@@ -2,12 +2,12 @@
 
 use channels::v1 as api;
 use clap::Args;
-use cli_core::args::{ConnectionArgs, parse_pair};
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use time_units::HOUR_MS;
+use types::time_units::HOUR_MS;
 
-use crate::user;
+use crate::people::user;
+use crate::support::args::{ConnectionArgs, parse_pair};
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
 
 /// Connect an account to an adapter, or change its settings.
 ///

@@ -2,13 +2,14 @@
 
 use channels::v1 as api;
 use clap::{Args, ValueEnum};
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
-use cli_core::table::{format_number, new_table, or_dash, pluralize, render_table, truncate};
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
 use proto_api::v1::ErrorReason;
+
+use crate::support::connection::CliConnection;
+use crate::support::date::format_timestamp;
+use crate::support::error::{CliError, Exit, exit_for_missing_cells, page_or_early_end};
+use crate::support::table::{format_number, new_table, or_dash, pluralize, render_table, truncate};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 /// List, show, release or delete the inbound messages that wait for a decision.
 #[derive(Args)]

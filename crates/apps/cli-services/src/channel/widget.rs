@@ -2,17 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use ::widget::v1 as api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
-use cli_core::args::assign;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
+use contact::widget::v1 as api;
 use web_console::v1::GetEmbedCodeRequest;
 
 use crate::command::{Command, command, group, with_args};
+use crate::support::args::assign;
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, render_table};
 
 pub(crate) const COMMAND: Command =
     group("widget").about("Configure the chat widget of a channel account.").subcommands(&[
@@ -119,7 +119,7 @@ struct SetArgs {
     #[arg(long, value_name = "URL", group = "changes")]
     privacy_url: Option<String>,
     /// Language of the texts that this command sets.
-    #[arg(long, default_value = "en", value_parser = service_kit::locales::languages())]
+    #[arg(long, default_value = "en", value_parser = kit::wording::locales::languages())]
     language: String,
     /// Heading, normally the company's name.
     #[arg(long, value_name = "TEXT", group = "changes")]

@@ -8,14 +8,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use attachments::v1::GetDownloadRequest;
 use clap::Args;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::Target;
-use cli_core::error::{CliError, Exit};
-use cli_core::{OutputFormat, json};
 use client::{Client, api};
 use customers::v1::ExportCustomerRequest;
+use files::v1::GetDownloadRequest;
 use proto_api::v1::ErrorReason;
 use reqwest::Url;
 use serde_json::{Value, json};
@@ -24,6 +20,10 @@ use tempfile::TempDir;
 use super::connect;
 use super::selection::SelectionArgs;
 use crate::attachment;
+use crate::support::args::ConnectionArgs;
+use crate::support::connection::Target;
+use crate::support::error::{CliError, Exit};
+use crate::support::{OutputFormat, json};
 
 type Transcript = api::SupervisorServiceGetTranscriptResponse;
 

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::{OutputFormat, json};
-use customers::v1 as api;
-use customers::{ImportBatch, split_import};
+use customers::{ImportBatch, split_import, v1 as api};
+
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::{OutputFormat, json};
 
 const BATCH_ROWS: usize = 100;
 

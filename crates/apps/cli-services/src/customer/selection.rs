@@ -1,10 +1,11 @@
 //! The customers that an export or an erasure reaches.
 
 use clap::Args;
-use cli_core::error::CliError;
 use client::Client;
 use customers::v1 as api;
 use proto_api::v1::ErrorReason;
+
+use crate::support::error::CliError;
 
 #[derive(Args)]
 pub(super) struct SelectionArgs {

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, value_parser};
-use cli_core::OutputFormat;
-use cli_core::error::CliError;
-use cli_core::table::{new_table, render_table};
-use knowledge::v1::ArticleContent;
-use knowledge::{Evaluation, Trial, Variant};
+use self_service::knowledge::v1::ArticleContent;
+use self_service::knowledge::{Evaluation, Trial, Variant};
 use serde_json::{Value, json};
+
+use crate::support::OutputFormat;
+use crate::support::error::CliError;
+use crate::support::table::{new_table, render_table};
 
 const API_KEY_VARIABLE: &str = "ANTIPHON_EMBEDDINGS_API_KEY";
 const TEXTS_PER_CALL: usize = 32;
@@ -141,7 +142,7 @@ async fn embed(
     model: &str,
     texts: BTreeSet<String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<f32>>> {
-    let client = outbound::http::command_line_client().timeout(CALL_TIMEOUT).build()?;
+    let client = platform::outbound::http::command_line_client().timeout(CALL_TIMEOUT).build()?;
     let url = format!("{}/embeddings", base.as_str().trim_end_matches('/'));
     #[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
     let key = std::env::var(API_KEY_VARIABLE);

@@ -5,16 +5,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
-use cli_core::table::pluralize;
-use cli_core::{OutputFormat, json};
 use client::Client;
 use client::api::ErrorReason;
-use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};
-use knowledge::{Document, IMAGE_PATH, image_sources};
+use self_service::knowledge::v1::{ArticleAction as Action, ArticleState};
+use self_service::knowledge::{Document, IMAGE_PATH, image_sources, v1 as api};
 
 use super::{get, list_all, summary};
+use crate::support::connection::CliConnection;
+use crate::support::error::CliError;
+use crate::support::table::pluralize;
+use crate::support::{OutputFormat, json};
 
 /// The subfolder of an export that holds the drafts.
 const DRAFTS: &str = "drafts";

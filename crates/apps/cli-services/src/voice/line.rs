@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use ::voice::v1 as api;
 use clap::{ArgGroup, Args};
-use cli_core::args::assign;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, or_dash, render_table};
-use cli_core::{OutputFormat, json};
 use proto_api::v1::{ApplyRoutingConfigRequest, GetRoutingConfigRequest};
 use serde_json::{Value, json};
 use web_console::v1::{ConfigEdit, EditRoutingConfigRequest};
 
 use super::assign_list;
 use crate::command::{Command, command, group, printed, with_args};
+use crate::support::args::assign;
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, or_dash, render_table};
+use crate::support::{OutputFormat, json};
 
 const LINE_MESSAGE: &str = "antiphon.voice.v1.Line";
 

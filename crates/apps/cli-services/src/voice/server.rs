@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 
 use ::voice::v1 as api;
 use clap::Args;
-use cli_core::args::assign;
-use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
-use cli_core::terminal::Terminal;
-use cli_core::{OutputFormat, json};
 
 use super::connect_patiently;
 use crate::command::{Command, command, group, printed, with_args};
+use crate::support::args::assign;
+use crate::support::connection::CliConnection;
+use crate::support::error::{CliError, Exit};
+use crate::support::table::{new_table, render_table};
+use crate::support::terminal::Terminal;
+use crate::support::{OutputFormat, json};
 
 const SIP_PORT: u16 = 5060;
 const ARI_PORT: u16 = 8088;

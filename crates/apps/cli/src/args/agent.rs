@@ -3,7 +3,7 @@
 //! The arguments of `agent set` are in `supervisor`, with the other supervisor actions.
 
 use clap::{Args, Subcommand};
-use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
+use cli_services::support::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
 use super::{AgentSetArgs, ShiftArgs};
 

@@ -1,10 +1,10 @@
 //! Arguments of the commands for join tokens and admin tokens.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{PathBuf};
+use std::time::{Duration};
 
 use clap::{Args, Subcommand};
-use cli_core::args::{ConnectionArgs, parse_duration};
+use cli_services::support::args::{ConnectionArgs, parse_duration};
 
 #[derive(Debug, Args)]
 pub struct TokenArgs {

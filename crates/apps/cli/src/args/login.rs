@@ -1,8 +1,8 @@
 //! Arguments of the commands that manage the CLI's own credentials.
 
 use clap::{Args, Subcommand};
-use cli_core::OutputFormat;
-use cli_core::args::{AddrArgs, ConnectionArgs};
+use cli_services::support::{OutputFormat};
+use cli_services::support::args::{AddrArgs, ConnectionArgs};
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {

@@ -2,12 +2,12 @@
 //!
 //! Every command that changes the routing configuration accepts `--yes` for use in scripts.
 
-use std::path::PathBuf;
+use std::path::{PathBuf};
 
 use clap::{Args, Subcommand};
-use cli_core::args::{ConnectionArgs, IdempotencyArgs};
+use cli_services::support::args::{ConnectionArgs, IdempotencyArgs};
 
-use super::WhatifArgs;
+use super::{WhatifArgs};
 
 #[derive(Debug, Args)]
 pub struct RoutingConfigArgs {
@@ -146,7 +146,7 @@ pub struct EvaluateArgs {
 #[derive(Debug, Args)]
 pub struct ShiftArgs {
     /// Show the status at this UTC time, such as 2026-12-19T08:30. Defaults to now.
-    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_instant)]
+    #[arg(long, value_name = "TIME", value_parser = cli_services::support::date::parse_instant)]
     pub at: Option<u64>,
     /// Filter by site.
     #[arg(long, default_value = "", hide_default_value = true)]

@@ -3,8 +3,8 @@
 //! Every action requires a reason and can be retried safely with the request ID of an earlier
 //! attempt. The actions are implemented in `queue`, `agent` and `conversation`.
 
-use clap::Args;
-use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
+use clap::{Args};
+use cli_services::support::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
 #[derive(Debug, Args)]
 pub struct QueueActionArgs {

@@ -3,15 +3,15 @@
 //!
 //! Only the commands that take `--addr` need a running cluster.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{PathBuf};
+use std::time::{Duration};
 
 use clap::{Args, Subcommand};
-use clap_complete::Shell;
-use cli_core::OutputFormat;
-use cli_core::args::{ConnectionArgs, parse_duration};
+use clap_complete::{Shell};
+use cli_services::support::{OutputFormat};
+use cli_services::support::args::{ConnectionArgs, parse_duration};
 
-use super::NodeConfigArgs;
+use super::{NodeConfigArgs};
 
 #[derive(Debug, Args)]
 pub struct CompletionArgs {
@@ -110,10 +110,10 @@ pub struct WhatifArgs {
     pub routing: PathBuf,
     /// Include customers who arrived at or after this UTC time, such as 2026-12-19 or
     /// 2026-12-19T08:30.
-    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_services::support::date::parse_timestamp)]
     pub from: u64,
     /// Include customers who arrived before this UTC time. Defaults to now.
-    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_services::support::date::parse_timestamp)]
     pub to: Option<u64>,
     /// Data directory of a stopped node, or a copy of one. Defaults to the configured data
     /// directory.
@@ -139,7 +139,7 @@ pub struct WhatifArgs {
     #[arg(long, value_name = "FILE", requires = "backup")]
     pub recovery_key_file: Option<PathBuf>,
     #[command(flatten)]
-    pub s3: cli_services::backup::S3Args,
+    pub s3: cli_services::data::backup::S3Args,
     /// Also write a self-contained HTML report with charts to this file.
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,

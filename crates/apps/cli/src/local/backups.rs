@@ -3,24 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, IsTerminal as _};
-use std::path::Path;
+use std::path::{Path};
 
-use ::backup::{BackupError, RecoveryKey, Sources, StoredBackup};
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
-use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_services::backup as online;
-use offline::MissingFiles;
-use platform::Env;
-use platform::real::Threads;
-use server::NodeError;
+use admin::backup::{BackupError, RecoveryKey, Sources, StoredBackup};
+use cli_services::support::{OutputFormat};
+use cli_services::support::args::{ConnectionArgs};
+use cli_services::support::connection::{CliConnection};
+use cli_services::support::date::{format_timestamp};
+use cli_services::support::error::{CliError, Exit};
+use cli_services::data::{backup as online};
+use server::offline::{MissingFiles};
+use platform::{Env};
+use platform::real::{Threads};
+use server::{NodeError};
 
 use super::settings::{self, PendingFile};
 use crate::args::{BackupCommand, RestoreArgs, SourceArgs, StoredBackupArgs};
-use crate::permissions::restrict_data_dir;
-use crate::run_as_client;
+use crate::permissions::{restrict_data_dir};
+use crate::{run_as_client};
 
 /// Runs `antiphon backup`.
 pub fn backup(command: BackupCommand) -> Result<Exit, CliError> {
@@ -162,7 +162,7 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     }
     let cells =
         Some(args.cells).filter(|cells| !cells.is_empty()).unwrap_or_else(|| backup.cells());
-    let restored = offline::restore(config, env, &backup, &cells).await.map_err(failure)?;
+    let restored = server::offline::restore(config, env, &backup, &cells).await.map_err(failure)?;
     pending.as_ref().map(PendingFile::save).transpose()?;
     if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
         eprintln!("warning: {warning}");

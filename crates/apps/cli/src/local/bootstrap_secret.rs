@@ -1,9 +1,9 @@
 //! `antiphon cluster bootstrap-secret`: generates a cluster's keys and reusable join tokens offline.
 
-use cli_core::error::{CliError, Exit};
-use cluster_keys::v1::CreateJoinTokenRequest;
-use platform::real::Threads;
-use server::BootstrapSecret;
+use cli_services::support::error::{CliError, Exit};
+use admin::cluster_keys::v1::{CreateJoinTokenRequest};
+use platform::real::{Threads};
+use server::{BootstrapSecret};
 
 use crate::args::{BootstrapSecretArgs, SecretFormat};
 
@@ -11,7 +11,7 @@ use crate::args::{BootstrapSecretArgs, SecretFormat};
 pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
     for site in args.sites.iter().cloned() {
         let request = CreateJoinTokenRequest { site, ttl_ms: 0 };
-        cluster_keys::token_expiry(&request, 0)
+        admin::cluster_keys::token_expiry(&request, 0)
             .map_err(|refused| CliError::usage(refused.message))?;
     }
     if let Some(dir) = &args.data {
@@ -42,7 +42,7 @@ pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
         }
     }
     if args.data.is_none() {
-        super::print_recovery_key(&backup::RecoveryKey::first_of(&secret.keyring()?));
+        super::print_recovery_key(&admin::backup::RecoveryKey::first_of(&secret.keyring()?));
     }
     Ok(Exit::Ok)
 }

@@ -1,14 +1,14 @@
 //! What `antiphon start` tells the operator while the node comes up.
 
-use std::io;
-use std::time::Duration;
+use std::{io};
+use std::time::{Duration};
 
-use cluster_keys::v1::{ListNewSitesRequest, NewSiteState};
-use config::ApiTlsMode;
-use server::Node;
+use admin::cluster_keys::v1::{ListNewSitesRequest, NewSiteState};
+use platform::config::{ApiTlsMode};
+use server::{Node};
 use tokio::time::{sleep, timeout};
 
-use crate::new_site;
+use crate::cluster::{new_site};
 
 /// Interval between attempts to read whether there is an admin, while the node elects its leaders.
 const LEADER_POLL: Duration = Duration::from_millis(200);
@@ -70,7 +70,7 @@ async fn greet(node: &Node, say: &mut impl Say) -> io::Result<()> {
     if has_admin {
         return say(&format!("\n{RUNNING} Sign in at {url}"));
     }
-    let key = ::backup::RecoveryKey::first_of(&context.keyring);
+    let key = admin::backup::RecoveryKey::first_of(&context.keyring);
     say(&format!("\nrecovery key: {key}"))?;
     say("  store it away from this machine now: no backup can be restored without it")?;
     let token = auth::setup_token(&context.keyring, &context.cluster_id);

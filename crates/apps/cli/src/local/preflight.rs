@@ -3,20 +3,20 @@
 //! Every check runs and is reported, even if an earlier one fails, and no check changes anything.
 //! `settings` loads the configuration, and `status` diagnoses running nodes.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration};
 
-use cli_core::OutputFormat;
-use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
-use cli_core::terminal::Terminal;
-use config::Config;
-use platform::Env;
-use platform::real::Threads;
+use cli_services::support::{OutputFormat};
+use cli_services::support::error::{CliError, Exit};
+use cli_services::support::table::{new_table, render_table};
+use cli_services::support::terminal::{Terminal};
+use platform::config::{Config};
+use platform::{Env};
+use platform::real::{Threads};
 use tokio::time::{Instant, timeout};
 
-use crate::args::PreflightArgs;
+use crate::args::{PreflightArgs};
 use crate::local::{has_peers, process, settings};
 
 /// Connection timeout, long enough for a peer on another continent.
@@ -289,7 +289,7 @@ async fn check_memory(config: &Config, env: &Env) -> PreflightFinding {
 /// Checks that each outbound proxy accepts connections. A node starts without them.
 async fn check_proxies(env: &Env) -> Vec<PreflightFinding> {
     let warning = |details| PreflightFinding::new("proxy", CheckOutcome::Warning, details);
-    let addresses = match outbound::proxy::addresses(&env.proxy) {
+    let addresses = match platform::outbound::proxy::addresses(&env.proxy) {
         Ok(addresses) => addresses,
         Err(error) => return vec![warning(error.to_string())],
     };

@@ -3,26 +3,25 @@
 //! The first SIGTERM or SIGINT drains the node and exits with status 0. A second one exits
 //! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
-use std::io::IsTerminal as _;
-use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::Command;
-use std::sync::Arc;
-use std::time::Duration;
+use std::io::{IsTerminal as _};
+use std::os::unix::process::{CommandExt as _};
+use std::path::{Path};
+use std::process::{Command};
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use cli_core::error::{CliError, Exit};
-use config::{Config, LayeredConfig, LogFormat};
+use cli_services::support::error::{CliError, Exit};
+use platform::config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
-use sd_notify::NotifyState;
+use sd_notify::{NotifyState};
 use server::{Node, NodeError, ProcessHandles};
-use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
+use platform::telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::local::run_failure;
+use crate::local::{run_failure, pause, systemd};
 use crate::local::settings::{self, ConfigLayers};
-use crate::local::{pause, systemd};
-use crate::permissions::restrict_data_dir;
+use crate::permissions::{restrict_data_dir};
 
 /// How long to wait for remaining tasks after a node shuts down.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
@@ -85,7 +84,7 @@ pub fn run(
 /// Replaces this process with the same command, because its logs and metrics carry its site's ID.
 /// Returns only if that fails.
 fn start_again() -> CliError {
-    drop(cli_core::stdio::FlushOnDrop);
+    drop(cli_services::support::stdio::FlushOnDrop);
     let mut args = std::env::args_os();
     let error = Command::new(args.next().unwrap_or_default()).args(args).exec();
     CliError::new(format!("cannot restart with the site's new ID: {error}"))
@@ -113,14 +112,14 @@ pub fn init_logging(config: &Config, context: LogContext) -> Result<LogHandles, 
         color: terminal,
         context,
     };
-    let stderr = cli_core::stdio::detach()?;
+    let stderr = cli_services::support::stdio::detach()?;
     let (subscriber, mut logs) = subscriber(options, stderr.clone())
         .map_err(|error| settings::invalid(&error.to_string()))?;
     logs.output = Some(stderr);
     tracing::subscriber::set_global_default(subscriber)
         .map_err(|error| CliError::new(error.to_string()))?;
     // A panic message may contain customer text, so only its source location is logged.
-    platform::panics::install_hook();
+    platform::tasks::panics::install_hook();
     Ok(logs)
 }
 

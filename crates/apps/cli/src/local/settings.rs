@@ -7,11 +7,11 @@
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use cli_core::error::{CliError, Exit};
-use config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
-use tempfile::NamedTempFile;
+use cli_services::support::error::{CliError, Exit};
+use platform::config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
+use tempfile::{NamedTempFile};
 
-use crate::args::NodeConfigArgs;
+use crate::args::{NodeConfigArgs};
 
 /// The configuration file used when `--config` is not given.
 pub(super) const CONFIG_FILE: &str = "antiphon.toml";
@@ -83,7 +83,7 @@ fn sources(
 }
 
 /// Returns the keys that give a node its site's present ID, if the configuration has a former one.
-fn renamed_site_keys(config: &config::Config) -> Vec<(String, String)> {
+fn renamed_site_keys(config: &platform::config::Config) -> Vec<(String, String)> {
     let file = Path::new(&config.node.data_dir).join(server::SITE_NAMES_FILE);
     // A node that cannot read this file fails at startup, and says so.
     let list = std::fs::read_to_string(file).unwrap_or_default();
@@ -177,7 +177,7 @@ pub fn environment() -> Vec<(String, String)> {
 
 /// Returns the default configuration with the environment variables that start with one of
 /// `prefixes`, and prints any errors.
-pub fn from_environment(prefixes: &[&str]) -> Result<config::Config, CliError> {
+pub fn from_environment(prefixes: &[&str]) -> Result<platform::config::Config, CliError> {
     let mut env = environment();
     env.retain(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
     let sources = ConfigSources { file: None, env, flags: Vec::new() };
@@ -305,7 +305,7 @@ fn warn_unsaved_flags(path: &Path, layered: &LayeredConfig) {
     let values = layered.values();
     let flags = values
         .iter()
-        .filter(|(key, _, origin)| *origin == ConfigOrigin::Flag && key != config::JOIN_TOKEN_KEY);
+        .filter(|(key, _, origin)| *origin == ConfigOrigin::Flag && key != platform::config::JOIN_TOKEN_KEY);
     for (key, value, _) in flags {
         eprintln!(
             "note: {key} = {value} was set by a flag and is not saved; the existing file {} was not changed",
@@ -322,7 +322,7 @@ fn text(layered: &LayeredConfig) -> String {
         let Some((key_section, name)) = key.split_once('.') else {
             continue;
         };
-        if origin == ConfigOrigin::Default || key == config::JOIN_TOKEN_KEY {
+        if origin == ConfigOrigin::Default || key == platform::config::JOIN_TOKEN_KEY {
             continue;
         }
         if section != key_section {

@@ -8,17 +8,17 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::process::parent_id;
+use std::os::unix::process::{parent_id};
 use std::path::{Path, PathBuf};
 
-use cli_core::error::{CliError, Exit};
-use cluster_keys::Invitation;
-use config::{Config, ConfigOrigin, LayeredConfig};
-use platform::Env;
-use platform::real::Threads;
+use cli_services::support::error::{CliError, Exit};
+use admin::cluster_keys::{Invitation};
+use platform::config::{Config, ConfigOrigin, LayeredConfig};
+use platform::{Env};
+use platform::real::{Threads};
 use rustix::net::{AddressFamily, SocketType, socket, sockopt};
 use server::{InitOptions, JoinTokens, NodeError};
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile};
 use toml_edit::{DocumentMut, Item, Value};
 
 use crate::args::{NodeConfigArgs, StartArgs};
@@ -341,7 +341,7 @@ fn joining_keys(args: &StartArgs, invited: &Config) -> Vec<(&'static str, String
     let listen = &invited.listen;
     let (host, api_port) = split_port(&listen.advertise_api).unwrap_or_default();
     let (_, peer_port) = split_port(&listen.advertise_peer).unwrap_or_default();
-    let is_local = config::is_loopback_address(&listen.advertise_api);
+    let is_local = platform::config::is_loopback_address(&listen.advertise_api);
     let loopback = host.trim_matches(['[', ']']).parse().unwrap_or(Ipv4Addr::LOCALHOST.into());
     let ip = if is_local { loopback } else { every_address() };
     let mut keys = vec![("listen.peer", SocketAddr::new(ip, peer_port).to_string())];
@@ -380,7 +380,7 @@ fn save_flags(file: &Path, layered: &LayeredConfig) -> io::Result<()> {
     let saved = if file.exists() { std::fs::read_to_string(file)? } else { String::new() };
     let mut document: DocumentMut = saved.parse().map_err(io::Error::other)?;
     for (key, text, origin) in layered.values() {
-        let is_flag = origin == ConfigOrigin::Flag && key != config::JOIN_TOKEN_KEY;
+        let is_flag = origin == ConfigOrigin::Flag && key != platform::config::JOIN_TOKEN_KEY;
         let Some((section, name)) = key.split_once('.').filter(|_| is_flag) else {
             continue;
         };

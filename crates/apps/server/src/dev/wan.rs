@@ -13,7 +13,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use platform::{BoxConn, Env, Executor, Listener, Network, mailbox};
+use platform::tasks::mailbox;
+use platform::{BoxConn, Env, Executor, Listener, Network};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, duplex, split};
 use tokio::time::Instant;
 

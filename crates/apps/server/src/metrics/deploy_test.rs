@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use platform::telemetry::metrics::MetricDesc;
 use serde_json::Value;
-use telemetry::metrics::MetricDesc;
 
 use super::table;
 

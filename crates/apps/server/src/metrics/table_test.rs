@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use telemetry::metrics::MetricKind;
+use platform::telemetry::metrics::MetricKind;
 
 use super::{reference, table};
 

@@ -17,11 +17,11 @@ use super::contents::{FileState, SyncStatus};
 use super::dir_entries::DirEntryChange;
 use super::faults::{Faults, SyncFault, Unsynced};
 use crate::Random;
+use crate::disk::stall::{DiskStall, RunningOperations};
 use crate::disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskSpace, OpenFileOptions,
     with_path_context,
 };
-use crate::disk_stall::{DiskStall, RunningOperations};
 
 /// An in-memory disk for tests, the simulation and `dev` without a data directory. Clones share the
 /// same contents.

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use crate::Compute;
-use crate::index::{Index, IndexChange, IndexEntry, IndexError, IndexFactory};
+use crate::disk::index::{Index, IndexChange, IndexEntry, IndexError, IndexFactory};
 
 /// Opens in-memory indexes, for use with in-memory disks in tests and the simulation.
 #[derive(Clone, Copy, Debug, Default)]

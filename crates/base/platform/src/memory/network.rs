@@ -14,8 +14,8 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::io::duplex;
 
-use crate::mailbox::{Receiver, Sender, bounded};
 use crate::network::{BoxConn, Listener, Network};
+use crate::tasks::mailbox::{Receiver, Sender, bounded};
 
 /// Maximum number of connections waiting to be accepted on a port, like a kernel's listen backlog.
 const BACKLOG_MAX: usize = 128;

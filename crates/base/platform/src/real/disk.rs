@@ -22,11 +22,11 @@ use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::Throttle;
+use crate::disk::stall::{DiskStall, RunningOperations};
 use crate::disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
     OpenFileOptions, with_path_context,
 };
-use crate::disk_stall::{DiskStall, RunningOperations};
 
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
 /// this takes 256 concurrent callers. Further callers wait.

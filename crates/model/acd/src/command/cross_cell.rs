@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use types::ids::{CellId, ConversationId, OfferId};
 
-use crate::cell_selection::CellSelection;
 use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
+use crate::matching::cell_selection::CellSelection;
 
 /// The command that starts a remote agent request for a waiting conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use types::ids::{Body, ConversationId, QueueId, RequestId, Sequence};
 use types::routing_config::Priority;
 
 use super::Actor;
-use crate::ticket_routing::Assignee;
+use crate::conversation::ticket_routing::Assignee;
 
 /// The command that makes a conversation follow its ticket. It is never refused.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,11 +3,12 @@
 //! Invariant: an exchange costs at most one log entry, and none if it only repeats what the
 //! receiving cell already knows.
 
-use super::{RemoteRequestStage, ReservationReply};
-use crate::command::{Command, ReleaseReservation, RemoteRequestAnswered, Reserve};
-use crate::reply::{CommandResult, Reply};
-use crate::state::State;
 use types::ids::{CellTime, ConversationId, OfferId};
+
+use super::{RemoteRequestStage, ReservationReply};
+use crate::command::reply::{CommandResult, Reply};
+use crate::command::{Command, ReleaseReservation, RemoteRequestAnswered, Reserve};
+use crate::state::State;
 
 /// Maximum number of commands in one [`Command::Batch`], and of messages in one exchange.
 pub const BATCH_COMMANDS_MAX: usize = 256;

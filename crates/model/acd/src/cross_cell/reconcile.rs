@@ -7,15 +7,16 @@
 
 use std::collections::BTreeMap;
 
+use types::ids::{AgentId, CellId, CellTime, OfferId};
+
 use super::{
     InboundReservations, RemoteAgentCriteria, RemoteAgentRequest, RemoteAgentSession,
     RemoteRequestStage, Reservation, ReservationOutcome,
 };
 use crate::command::{Command, LeaseState, ReleaseReservation, RemoteAgentPresence};
+use crate::conversation::transcript::{Author, HoldReason};
 use crate::conversation::{Conversation, Phase};
 use crate::state::State;
-use crate::transcript::{Author, HoldReason};
-use types::ids::{AgentId, CellId, CellTime, OfferId};
 
 /// The open requests for agents between this cell and one other, in both directions, as request
 /// numbers. The cells compare these lists to detect lost state.

@@ -7,13 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::ids::{AgentId, CellId, CellTime, LogIndex, OfferId, Session};
+use types::routing_config::OnAgentLost;
+
 use super::Reservation;
 use crate::command::{AgentStatus, LeaseState, RemoteAgentPresence};
 use crate::conversation::Phase;
+use crate::conversation::transcript::HoldReason;
 use crate::state::State;
-use crate::transcript::HoldReason;
-use types::ids::{AgentId, CellId, CellTime, LogIndex, OfferId, Session};
-use types::routing_config::OnAgentLost;
 
 /// Maximum number of agents in one presence query. This exceeds the number of agents on duty at a
 /// site.

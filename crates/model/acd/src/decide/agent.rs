@@ -3,26 +3,27 @@
 //! Invariants: reconnecting never changes a not-ready status to ready, and a device with a stale
 //! session is refused. Agent leases are handled in `lease`.
 
+use types::ids::{AgentId, CellTime, RequestId, Session, SkillId};
+use types::routing_config::Pool;
+use types::text::suggest::nearest;
+
 use super::lease::{
     end_session, mark_alive, release_waiting, withdraw_not_ready, withdraw_unskilled,
 };
 use super::{RETRY_MS, check_length, check_session, clear_missed_offers};
+use crate::agent::limits::SetLimits;
 use crate::agent::{Agent, AssignmentOverride, DEVICES_MAX, StatusOverride};
+use crate::command::fingerprint::{Fingerprint, hash_reassign};
+use crate::command::idempotency::{IdempotencyRecord, Principal, find_reply};
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, LoggedIn};
 use crate::command::{
     ASSIGNMENT_SKILLS_MAX, AgentAssignment, AgentStatus, LeaseState, LogIn, LogOut, ReassignAgent,
     SetStatus, SignOutAgent,
 };
 use crate::event::IdempotencyScope;
-use crate::event_batch::{EventBatch, IdempotentRequest};
-use crate::fingerprint::{Fingerprint, hash_reassign};
-use crate::idempotency::{IdempotencyRecord, Principal, find_reply};
-use crate::limits::SetLimits;
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, LoggedIn};
+use crate::event::batch::{EventBatch, IdempotentRequest};
 use crate::state::State;
-use text::suggest::nearest;
-use types::ids::{AgentId, CellTime, RequestId, Session, SkillId};
-use types::routing_config::Pool;
 
 /// Maximum length in bytes of a not-ready reason or a team name.
 const REASON_BYTES_MAX: usize = types::ids::NAME_BYTES_MAX;

@@ -7,14 +7,14 @@ use super::close::{Closing, end_without_wrap_up};
 use super::send::{find_sent_message, store_message};
 use super::{author_of, check_body, check_not_quarantined, find, wrong_state};
 use crate::command::Answer;
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
+use crate::conversation::ticket_routing::ANSWERED_REASON;
+use crate::conversation::transcript::{Author, Message};
 use crate::conversation::{Conversation, Ending, Phase};
 use crate::event::CounterDelta;
-use crate::event_batch::EventBatch;
-use crate::queue_stats::OfferOutcome;
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::ticket_routing::ANSWERED_REASON;
-use crate::transcript::{Author, Message};
+use crate::event::batch::EventBatch;
+use crate::state::queue_stats::OfferOutcome;
 
 pub(super) fn answer(
     batch: &mut EventBatch<'_>,

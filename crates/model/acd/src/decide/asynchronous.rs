@@ -5,17 +5,18 @@
 
 use std::sync::Arc;
 
-use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
-use crate::command::{Actor, KeepWaiting, OutOfHours, PostNotice};
-use crate::conversation::{Conversation, Phase, STAFF_LIMIT};
-use crate::event::{CounterDelta, Event};
-use crate::event_batch::EventBatch;
-use crate::fingerprint::Fingerprint;
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, Sent};
-use crate::ticket_routing::Assignee;
-use crate::transcript::{ItemKind, NoticeKind};
 use types::routing_config::QueueConfig;
+
+use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
+use crate::command::fingerprint::Fingerprint;
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Sent};
+use crate::command::{Actor, KeepWaiting, OutOfHours, PostNotice};
+use crate::conversation::ticket_routing::Assignee;
+use crate::conversation::transcript::{ItemKind, NoticeKind};
+use crate::conversation::{Conversation, Phase, STAFF_LIMIT};
+use crate::event::batch::EventBatch;
+use crate::event::{CounterDelta, Event};
 
 /// The notice of a closed queue that has no text of its own.
 const DEFAULT_CLOSED_TEXT: &str = "We have received your message outside our opening hours and will reply when we are open again.";

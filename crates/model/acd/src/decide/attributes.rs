@@ -6,20 +6,21 @@
 //! that. Attributes are declared in the routing configuration, and routing by the first message is
 //! in `intake`.
 
-use super::check_length;
-use super::intake::matches_language;
-use crate::command::Open;
-use crate::conversation::Conversation;
-use crate::event_batch::EventBatch;
-use crate::refusal::Refusal;
-use crate::routing_decisions::{RoutingDirective, RoutingMethod};
-use crate::transcript::Author;
 use types::expression::Subject;
 use types::ids::{AttributeId, LanguageId, NAME_BYTES_MAX};
 use types::routing_config::{
     ATTRIBUTES_MAX, AttributeConfig, ChannelAccountConfig, ContactAttribute, CustomerAttribute,
     IntakeCriteria, RoutingConfig,
 };
+
+use super::check_length;
+use super::intake::matches_language;
+use crate::command::Open;
+use crate::command::refusal::Refusal;
+use crate::conversation::Conversation;
+use crate::conversation::transcript::Author;
+use crate::event::batch::EventBatch;
+use crate::matching::routing_decisions::{RoutingDirective, RoutingMethod};
 
 /// Maximum number of unknown attributes listed in one routing decision. Together with their values
 /// they fit in its 1 KiB reason.

@@ -7,21 +7,22 @@
 
 use std::sync::Arc;
 
-use super::intake::{check_hours, check_queue, choose_route, last_agent_wait};
-use super::transfer::transfer_to_queue;
-use super::{attributes, find};
-use crate::command::{Classify, Open};
-use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
-use crate::event::{CounterDelta, Event};
-use crate::event_batch::EventBatch;
-use crate::items::Items;
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::routing_decisions::{RoutingDirective, RoutingMethod};
-use crate::state::State;
-use crate::transcript::Author;
 use types::ids::QueueId;
 use types::routing_config::QueueConfig;
+
+use super::assignment::transfer::transfer_to_queue;
+use super::intake::{check_hours, check_queue, choose_route, last_agent_wait};
+use super::{attributes, find};
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
+use crate::command::{Classify, Open};
+use crate::conversation::items::Items;
+use crate::conversation::transcript::Author;
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::event::batch::EventBatch;
+use crate::event::{CounterDelta, Event};
+use crate::matching::routing_decisions::{RoutingDirective, RoutingMethod};
+use crate::state::State;
 
 /// Merges the customer details of a later `Open` into a conversation. Omitted details keep their
 /// values. A message without proof of identity makes the conversation unverified.

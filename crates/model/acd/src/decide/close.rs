@@ -10,17 +10,16 @@ use super::{
     author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
     clear_missed_offers, find, request, supervisor, wrong_state,
 };
-use crate::command::{Actor, Close, Rate};
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
+use crate::command::{Actor, Close, Rate, fingerprint};
+use crate::conversation::ticket_routing::ANSWERED_REASON;
+use crate::conversation::transcript::{Author, ItemKind};
 use crate::conversation::{Closed, Conversation, Ending, OnHold, Phase, Rating};
+use crate::event::batch::EventBatch;
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::EventBatch;
-use crate::fingerprint;
-use crate::queue_stats::OfferOutcome;
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::routing_decisions::RoutingMethod;
-use crate::ticket_routing::ANSWERED_REASON;
-use crate::transcript::{Author, ItemKind};
+use crate::matching::routing_decisions::RoutingMethod;
+use crate::state::queue_stats::OfferOutcome;
 
 /// Maximum length in bytes of a close reason.
 const REASON_BYTES_MAX: usize = types::ids::REASON_BYTES_MAX;

@@ -12,13 +12,16 @@
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{AgentId, CellId, LogIndex, OfferId};
 
-use super::call_hold::set_during_call;
-use super::offer::record_miss;
+use super::assignment::call_hold::set_during_call;
+use super::assignment::offer::record_miss;
 use super::{RETRY_MS, clear_missed_offers, find, wrong_state};
 use crate::agent::Agent;
-use crate::cell_selection::CellSelection;
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
 use crate::command::{ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve};
+use crate::conversation::transcript::{Author, HoldReason, RequeueReason};
 use crate::conversation::{Conversation, Exclusivity, OnHold, Phase, Waiting};
 use crate::cross_cell::{
     AgentSelector, FIRST_REQUEST_INDEX, InboundReservations, QueuedRemoteRequest,
@@ -26,15 +29,12 @@ use crate::cross_cell::{
     ReservationOutcome, ReservationReply,
 };
 use crate::event::Event;
-use crate::event_batch::EventBatch;
-use crate::indexes::QueueSortKey;
+use crate::event::batch::EventBatch;
+use crate::matching::cell_selection::CellSelection;
+use crate::matching::routing_decisions::{RoutingAlternatives, RoutingMethod};
 use crate::matching::{Match, OfferTarget};
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::routing_decisions::{RoutingAlternatives, RoutingMethod};
 use crate::state::State;
-use crate::transcript::{Author, HoldReason, RequeueReason};
-use types::ids::{AgentId, CellId, LogIndex, OfferId};
+use crate::state::indexes::QueueSortKey;
 
 /// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
 /// busy.
@@ -237,8 +237,8 @@ fn use_reservation(
         super::handling::resume_handling(batch, conversation, hold, target.units);
         return;
     }
-    if super::pick::is_picked(conversation) {
-        return super::pick::complete(batch, conversation, &target, offer.agent_cell);
+    if super::assignment::pick::is_picked(conversation) {
+        return super::assignment::pick::complete(batch, conversation, &target, offer.agent_cell);
     }
     let found = Match {
         target,

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{AgentId, ChannelId, Session};
 
 use super::cross_cell::request_resume;
 use super::wrap_up::{check_may_finish, finish_detached};
@@ -16,21 +17,22 @@ use super::{
     check_session, check_session_if_known, check_unsealed, clear_missed_offers, find, request,
     supervisor, wrong_state,
 };
-use crate::capacity::Load;
+use crate::agent::capacity::Load;
+use crate::command::fingerprint::Fingerprint;
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Owned};
 use crate::command::{Actor, Command, CustomerPresence, Note, OwnerAction, Unquarantine};
+use crate::conversation::transcript::{
+    Author, HoldReason, Item, ItemKind, RemarkItem, RequeueReason,
+};
 use crate::conversation::{
     Active, Closed, Conversation, CustomerDisconnect, Ending, OnHold, Phase,
 };
-use crate::deadlines::FirstReplyTimer;
+use crate::event::batch::EventBatch;
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::EventBatch;
-use crate::fingerprint::Fingerprint;
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, Owned};
-use crate::routing_decisions::RoutingMethod;
+use crate::matching::routing_decisions::RoutingMethod;
 use crate::state::State;
-use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem, RequeueReason};
-use types::ids::{AgentId, ChannelId, Session};
+use crate::state::deadlines::FirstReplyTimer;
 
 pub(super) fn presence(
     batch: &mut EventBatch<'_>,

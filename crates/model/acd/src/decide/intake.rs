@@ -7,33 +7,6 @@
 use std::sync::Arc;
 
 use mutants::mutant;
-
-use super::asynchronous::{add_closed_notice, make_asynchronous};
-use super::send::store_message;
-use super::transfer::initial_wait_for_agent;
-use super::{
-    RETRY_MS, attributes, cached_result, check_body, check_length, check_not_quarantined,
-    check_ownership, classify, find, request, wrong_state,
-};
-use crate::agent::Shift;
-use crate::archived::replay_archived_open;
-use crate::capacity::{can_take, is_eligible};
-use crate::command::{Actor, ClientInstance, CustomerThread, HandOff, Open};
-use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
-use crate::deadlines::MATCH_DEFERRAL_MS;
-use crate::defects;
-use crate::event::{CounterDelta, Event, IdempotencyScope};
-use crate::event_batch::{EventBatch, IdempotentRequest};
-use crate::fingerprint::{Fingerprint, hash_open};
-use crate::idempotency::{Principal, find_reply};
-use crate::items::Items;
-use crate::queue_stats::CustomerRecord;
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, Opened};
-use crate::routing_decisions::RoutingMethod;
-use crate::state::{ASYNCHRONOUS_CONVERSATIONS_MAX, CONVERSATIONS_MAX, State};
-use crate::ticket_routing::TicketRouting;
-use crate::transcript::{Author, ItemKind, Message, NoticeKind};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, OwnerEpoch,
     QueueId, RoutingConfigVersion, Sequence, SiteId,
@@ -41,6 +14,33 @@ use types::ids::{
 use types::routing_config::{
     ChannelAccountConfig, IntakeRule, Priority, QueueConfig, RoutingConfig, StickyCondition,
 };
+
+use super::assignment::transfer::initial_wait_for_agent;
+use super::asynchronous::{add_closed_notice, make_asynchronous};
+use super::send::store_message;
+use super::{
+    RETRY_MS, attributes, cached_result, check_body, check_length, check_not_quarantined,
+    check_ownership, classify, find, request, wrong_state,
+};
+use crate::agent::Shift;
+use crate::agent::capacity::{can_take, is_eligible};
+use crate::archive::archived::replay_archived_open;
+use crate::command::fingerprint::{Fingerprint, hash_open};
+use crate::command::idempotency::{Principal, find_reply};
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Opened};
+use crate::command::{Actor, ClientInstance, CustomerThread, HandOff, Open};
+use crate::conversation::items::Items;
+use crate::conversation::ticket_routing::TicketRouting;
+use crate::conversation::transcript::{Author, ItemKind, Message, NoticeKind};
+use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::defects;
+use crate::event::batch::{EventBatch, IdempotentRequest};
+use crate::event::{CounterDelta, Event, IdempotencyScope};
+use crate::matching::routing_decisions::RoutingMethod;
+use crate::state::deadlines::MATCH_DEFERRAL_MS;
+use crate::state::queue_stats::CustomerRecord;
+use crate::state::{ASYNCHRONOUS_CONVERSATIONS_MAX, CONVERSATIONS_MAX, State};
 
 /// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = types::ids::TOPICS_MAX;
@@ -737,7 +737,7 @@ pub(super) fn leave_bot(
         at: batch.now(),
     });
     let assignee = &conversation.routing.assignee;
-    let waiting = super::route::wait_for(batch.state, conversation, assignee, rules);
+    let waiting = super::assignment::route::wait_for(batch.state, conversation, assignee, rules);
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
     batch.set_owner(conversation, None, epoch);
     batch.count(conversation, CounterDelta::Entered);

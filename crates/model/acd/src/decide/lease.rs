@@ -7,24 +7,25 @@
 use std::collections::BTreeSet;
 
 use mutants::mutant;
-
-use super::handling::{awaits_customer, put_on_hold, resume_or_requeue};
-use super::{find, offer};
-use crate::agent::Shift;
-use crate::capacity::Load;
-use crate::command::{Lease, LeaseState, SetShift};
-use crate::conversation::{Active, Conversation, Ending, Exclusivity, OnHold, Phase, Waiting};
-use crate::cross_cell::ReservationOutcome;
-use crate::event::{Event, Warning};
-use crate::event_batch::EventBatch;
-use crate::matching::is_skipped;
-use crate::queue_stats::OfferOutcome;
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::state::State;
-use crate::transcript::{Author, HoldReason, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, ConversationId, LogIndex};
 use types::routing_config::{AgentProfile, OnAgentLost};
+
+use super::assignment::offer;
+use super::find;
+use super::handling::{awaits_customer, put_on_hold, resume_or_requeue};
+use crate::agent::Shift;
+use crate::agent::capacity::Load;
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
+use crate::command::{Lease, LeaseState, SetShift};
+use crate::conversation::transcript::{Author, HoldReason, RequeueReason};
+use crate::conversation::{Active, Conversation, Ending, Exclusivity, OnHold, Phase, Waiting};
+use crate::cross_cell::ReservationOutcome;
+use crate::event::batch::EventBatch;
+use crate::event::{Event, Warning};
+use crate::matching::is_skipped;
+use crate::state::State;
+use crate::state::queue_stats::OfferOutcome;
 
 /// Minimum number of agent heartbeat intervals that a new leader waits before it expires any
 /// agent's presence lease.

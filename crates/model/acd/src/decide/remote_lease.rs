@@ -3,17 +3,17 @@
 //! The rules are the same as for local agents (see `lease`), and a repeated report has no effect.
 //! Remote agent requests and reservations are in `cross_cell`.
 
+use super::assignment::offer::rescind;
 use super::cross_cell::request_resume;
 use super::lease::{
     add_shift_end_remark, handle_owner_lost, handle_owner_lost_on_hold, requeue_held,
 };
-use super::offer::rescind;
+use crate::command::reply::CommandResult;
 use crate::command::{LeaseState, RemoteAgentPresence};
+use crate::conversation::transcript::{HoldReason, RequeueReason};
 use crate::conversation::{Active, Conversation, Exclusivity, Phase, Waiting};
-use crate::event_batch::EventBatch;
-use crate::reply::CommandResult;
+use crate::event::batch::EventBatch;
 use crate::state::State;
-use crate::transcript::{HoldReason, RequeueReason};
 
 pub(super) fn away(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) -> CommandResult {
     let state = batch.state;

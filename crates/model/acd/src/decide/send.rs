@@ -4,21 +4,21 @@
 //! the conversation has closed. A customer's first message is handled in `intake`.
 
 use mutants::mutant;
+use types::ids::Body;
 
 use super::answer::{await_customer, await_staff, count_answered};
 use super::{
     author_of, check_body, check_not_quarantined, check_ownership, clear_missed_offers, find,
     wrong_state,
 };
+use crate::command::refusal::Refusal;
+use crate::command::reply::{CommandResult, Sent};
 use crate::command::{Actor, Send};
+use crate::conversation::transcript::{Author, HoldReason, ItemKind, Message};
 use crate::conversation::{CUSTOMER_LIMIT, Conversation, CustomerDisconnect, Phase, STAFF_LIMIT};
 use crate::defects;
+use crate::event::batch::EventBatch;
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::EventBatch;
-use crate::refusal::Refusal;
-use crate::reply::{CommandResult, Sent};
-use crate::transcript::{Author, HoldReason, ItemKind, Message};
-use types::ids::Body;
 
 pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandResult, Refusal> {
     let state = batch.state;
@@ -125,7 +125,7 @@ fn on_customer_message(batch: &mut EventBatch<'_>, conversation: &Conversation) 
         let gone = Some(CustomerDisconnect { at: batch.now(), ..gone });
         batch.push(Event::CustomerPresence { conversation: conversation.id, disconnect: gone });
     }
-    super::route::await_rules(batch, conversation);
+    super::assignment::route::await_rules(batch, conversation);
     await_staff(batch, conversation);
     let Phase::OnHold(hold) = &conversation.phase else {
         return;

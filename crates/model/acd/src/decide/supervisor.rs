@@ -5,27 +5,28 @@
 //! or in exactly one queue. Each action records the supervisor and their reason. See also
 //! `transfer`, `close`, `agent` for status changes, and `handling` for release from quarantine.
 
-use super::intake::active_queue_rules;
-use super::route::{check_routed, record_transfer};
-use super::transfer::{
+use types::ids::{AgentId, Body, QueueId, RequestId, StaffId};
+
+use super::assignment::route::{check_routed, record_transfer};
+use super::assignment::transfer::{
     DirectRouting, check_may_serve, check_not_bound, detach_from_agents, direct_match,
     move_to_queue, route_to_named_agent, wait_for_agent,
 };
+use super::intake::active_queue_rules;
 use super::wrap_up::{self, Exit};
 use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
+use crate::command::fingerprint::{Fingerprint, hash_assign};
+use crate::command::idempotency::{Principal, find_reply};
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
 use crate::command::{Actor, AgentTarget, Assign, QueueAction, Requeue};
+use crate::conversation::transcript::{Author, ItemKind, RequeueReason};
 use crate::conversation::{Conversation, Exclusivity, Phase, SkippedAgent, Waiting};
+use crate::event::batch::{EventBatch, IdempotentRequest};
 use crate::event::{Event, IdempotencyScope};
-use crate::event_batch::{EventBatch, IdempotentRequest};
-use crate::fingerprint::{Fingerprint, hash_assign};
-use crate::idempotency::{Principal, find_reply};
-use crate::queue_stats::{OfferOutcome, QueueOverride, QueueRecord};
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
-use crate::routing_decisions::{RoutingDirective, RoutingMethod};
+use crate::matching::routing_decisions::{RoutingDirective, RoutingMethod};
 use crate::state::State;
-use crate::transcript::{Author, ItemKind, RequeueReason};
-use types::ids::{AgentId, Body, QueueId, RequestId, StaffId};
+use crate::state::queue_stats::{OfferOutcome, QueueOverride, QueueRecord};
 
 /// Maximum length in bytes of a supervisor's reason.
 pub(super) const SUPERVISOR_REASON_BYTES_MAX: usize = types::ids::REASON_BYTES_MAX;

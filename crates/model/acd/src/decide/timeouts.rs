@@ -4,18 +4,18 @@
 //! rescheduled without firing. Due times are computed in `deadlines`.
 
 use mutants::mutant;
+use types::ids::{AgentId, CellTime};
+use types::routing_config::QueueConfig;
 
 use super::asynchronous::make_asynchronous;
 use super::intake::{active_queue_rules, leave_bot};
 use crate::command::Tick;
+use crate::conversation::transcript::{Author, HoldReason, RequeueReason};
 use crate::conversation::{Conversation, Ending, Exclusivity, Phase, Waiting};
-use crate::deadlines::{Timer, first_due};
 use crate::defects;
+use crate::event::batch::EventBatch;
 use crate::event::{DeadlineSubject, Event, Warning};
-use crate::event_batch::EventBatch;
-use crate::transcript::{Author, HoldReason, RequeueReason};
-use types::ids::{AgentId, CellTime};
-use types::routing_config::QueueConfig;
+use crate::state::deadlines::{Timer, first_due};
 
 /// Handles the due timer of one conversation or agent.
 pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubject, tick: &Tick) {
@@ -57,9 +57,9 @@ fn expire_agent_timers(batch: &mut EventBatch<'_>, name: &AgentId) {
 fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Timer, tick: &Tick) {
     match (timer, &conversation.phase) {
         (Timer::OfferExpiry, Phase::Offered(offered)) => {
-            super::offer::expire(batch, conversation, offered, tick);
+            super::assignment::offer::expire(batch, conversation, offered, tick);
             if mutant!(DeadlineTwice) {
-                super::offer::expire(batch, conversation, offered, tick);
+                super::assignment::offer::expire(batch, conversation, offered, tick);
             }
         }
         (Timer::AbandonTimeout, _) if conversation.is_call() => {
@@ -70,7 +70,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
             batch.return_to_queue(conversation, waiting.prefer.clone())
         }
         (Timer::DeferralEnds, _) => {
-            super::balancing::match_locally(batch, conversation.id, None);
+            super::assignment::balancing::match_locally(batch, conversation.id, None);
         }
         (Timer::SkipEnds, _) => {
             batch.push(Event::SkipsExpired { conversation: conversation.id, upto: batch.now() });
@@ -105,7 +105,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
             super::lease::handle_owner_lost_on_hold(batch, conversation, hold)
         }
         (Timer::HoldTimeout, Phase::OnHold(hold)) if hold.during_call => {
-            super::call_hold::poll_remote_agent(batch, conversation, hold)
+            super::assignment::call_hold::poll_remote_agent(batch, conversation, hold)
         }
         (Timer::HoldTimeout, Phase::OnHold(_)) => {
             super::lease::close_expired_hold(batch, conversation)

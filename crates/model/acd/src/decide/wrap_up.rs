@@ -10,22 +10,22 @@
 //! must delay the next offer.
 
 use mutants::mutant;
+use types::ids::{AgentId, CellTime, ConversationId, OfferId};
+use types::routing_config::WrapUpMode;
 
 use super::cross_cell::next_request_id;
 use super::{check_session, clear_missed_offers};
 use crate::agent::{DETACHED_WRAP_UPS_MAX, DetachedWrapUp, RemoteWrapUp};
+use crate::command::fingerprint::Fingerprint;
+use crate::command::idempotency::{Principal, find_reply};
+use crate::command::refusal::Refusal;
+use crate::command::reply::CommandResult;
 use crate::command::{Actor, Command, OwnerAction};
 use crate::conversation::{Conversation, Phase, WrapUp};
 use crate::cross_cell::{ReservationOutcome, ReservationReply};
+use crate::event::batch::{EventBatch, IdempotentRequest};
 use crate::event::{CounterDelta, Event, IdempotencyScope};
-use crate::event_batch::{EventBatch, IdempotentRequest};
-use crate::fingerprint::Fingerprint;
-use crate::idempotency::{Principal, find_reply};
-use crate::refusal::Refusal;
-use crate::reply::CommandResult;
 use crate::state::State;
-use types::ids::{AgentId, CellTime, ConversationId, OfferId};
-use types::routing_config::WrapUpMode;
 
 /// How a conversation leaves its agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

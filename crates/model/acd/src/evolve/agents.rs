@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{AgentId, ChannelId, LogIndex, QueueId};
 
+use crate::agent::capacity::{LoadRatio, is_eligible};
 use crate::agent::{Agent, Turn};
-use crate::capacity::{LoadRatio, is_eligible};
 use crate::command::LeaseState;
 use crate::conversation::Phase;
-use crate::meta::{EXTENSIONS_MAX, TimerExtension};
 use crate::state::State;
-use types::ids::{AgentId, ChannelId, LogIndex, QueueId};
+use crate::state::meta::{EXTENSIONS_MAX, TimerExtension};
 
 impl State {
     pub(super) fn set_agent(&mut self, agent: &Arc<Agent>) {

@@ -7,23 +7,23 @@
 use std::sync::Arc;
 
 use mutants::mutant;
+use types::ids::{
+    CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId, RoutingConfigVersion,
+};
+use types::routing_config::Priority;
 
+use crate::conversation::ticket_routing::{Assignee, TicketRouting};
+use crate::conversation::transcript::{Author, Item, RemarkItem};
 use crate::conversation::{
     Closed, Conversation, CustomerDisconnect, Ending, Exclusivity, Phase, Rating,
     SKIPPED_AGENTS_MAX, SkippedAgent, Waiting,
 };
 use crate::defects;
 use crate::event::{Event, OfferMade, Warning};
-use crate::indexes::{ConversationEntries, QueueSortKey, by_customer_key};
-use crate::queue_stats::{CustomerRecord, OfferOutcome};
-use crate::routing_classes::WorkKind;
+use crate::matching::routing_classes::WorkKind;
+use crate::state::indexes::{ConversationEntries, QueueSortKey, by_customer_key};
+use crate::state::queue_stats::{CustomerRecord, OfferOutcome};
 use crate::state::{CustomerRecordKey, State};
-use crate::ticket_routing::{Assignee, TicketRouting};
-use crate::transcript::{Author, Item, RemarkItem};
-use types::ids::{
-    CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId, RoutingConfigVersion,
-};
-use types::routing_config::Priority;
 
 impl State {
     pub(super) fn add_conversation(&mut self, conversation: &Arc<Conversation>) {

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::command::TakeRegion;
-use crate::queue_stats::CustomerRecord;
-use crate::state::{CustomerRecordKey, State};
 use types::buckets::{BucketSet, OwnedBuckets};
 use types::ids::SiteId;
+
+use crate::command::TakeRegion;
+use crate::state::queue_stats::CustomerRecord;
+use crate::state::{CustomerRecordKey, State};
 
 impl State {
     pub(super) fn give_region(&mut self, region: &SiteId) {

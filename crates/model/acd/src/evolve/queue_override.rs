@@ -7,11 +7,12 @@
 
 use std::sync::Arc;
 
-use crate::indexes::{ConversationEntries, QueueIndex, QueueSortKey};
-use crate::queue_stats::QueueOverride;
-use crate::routing_decisions::{ROUTING_DECISIONS_MAX, RoutingDecision};
-use crate::state::State;
 use types::ids::{ConversationId, LogIndex, QueueId};
+
+use crate::matching::routing_decisions::{ROUTING_DECISIONS_MAX, RoutingDecision};
+use crate::state::State;
+use crate::state::indexes::{ConversationEntries, QueueIndex, QueueSortKey};
+use crate::state::queue_stats::QueueOverride;
 
 impl State {
     /// Stores a routing decision, dropping the oldest one if the conversation has reached the

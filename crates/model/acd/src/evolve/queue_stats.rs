@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
+use types::ids::{AgentId, CellTime, ConversationId, OfferId, QueueId, SiteId};
+
 use crate::event::{CounterDelta, Event};
-use crate::queue_stats::{
+use crate::matching::routing_decisions::record_offer_outcome;
+use crate::state::queue_stats::{
     ENDED_OFFERS_MAX, EndedOffer, OfferOutcome, SPIKE_WINDOW_S, SpikeSecond, Totals,
 };
-use crate::routing_decisions::record_offer_outcome;
 use crate::state::{OFFER_SHARDS, State, offer_key};
-use types::ids::{AgentId, CellTime, ConversationId, OfferId, QueueId, SiteId};
 
 impl State {
     /// Returns true if the conversation is test traffic, which no counter includes.

@@ -7,12 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::agent::Agent;
-use crate::indexes::{ConversationEntries, Gauges};
-use crate::queue_stats::QueueRecord;
-use crate::state::State;
 use types::ids::{AccountId, AgentId, ConversationId, LogIndex, QueueId, RoutingConfigVersion};
 use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
+
+use crate::agent::Agent;
+use crate::state::State;
+use crate::state::indexes::{ConversationEntries, Gauges};
+use crate::state::queue_stats::QueueRecord;
 
 impl State {
     pub(super) fn adopt_routing_config(&mut self, adopted: &VersionedRoutingConfig) {

@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex};
+
 use super::InvariantKind;
 use super::framework::{
     AppliedEntry, CheckResult, FullState, Invariant, TouchedRecords, ViolationSubject, violated,
@@ -15,13 +17,12 @@ use super::leader_history::LeaderHistory;
 use super::shadow::ShadowState;
 use super::timers::{ArmedTimer, armed};
 use crate::command::Command;
+use crate::command::reply::CommandResult;
 use crate::conversation::{Conversation, Phase};
-use crate::deadlines::{Timer, first_due};
 use crate::event::{DeadlineSubject, Event, IdempotencyScope};
-use crate::queue_stats::OfferOutcome;
-use crate::reply::CommandResult;
+use crate::state::deadlines::{Timer, first_due};
+use crate::state::queue_stats::OfferOutcome;
 use crate::state::{CustomerRecordKey, State};
-use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex};
 
 mod causes;
 

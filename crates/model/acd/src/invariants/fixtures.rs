@@ -3,17 +3,18 @@
 //!
 //! An unmodified fixture passes all checks. There are no fixtures for remote agent requests here.
 
+use types::ids::*;
+
 use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, TouchedRecords};
 use super::shadow::ShadowState;
 use super::{InvariantChecker, InvariantKind, InvariantViolation, check_invariants};
 use crate::agent::Agent;
+use crate::command::reply::{CommandResult, Reply};
 use crate::command::{Command, Entry};
 use crate::conversation::{Conversation, Phase};
 use crate::event::Event;
-use crate::reply::{CommandResult, Reply};
 use crate::testing::*;
 use crate::{Applied, State};
-use types::ids::*;
 
 /// A log entry with the states before and after it, for a test to modify. By default the entry has
 /// no effect.

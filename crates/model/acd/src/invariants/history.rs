@@ -4,12 +4,13 @@
 
 use std::collections::VecDeque;
 
+use types::ids::{AgentId, CellTime, ConversationId, LogIndex};
+
 use super::framework::ViolationSubject;
 use crate::command::{Command, Entry};
 use crate::event::Event;
-use crate::queue_stats::OfferOutcome;
 use crate::state::State;
-use types::ids::{AgentId, CellTime, ConversationId, LogIndex};
+use crate::state::queue_stats::OfferOutcome;
 
 /// Maximum number of entries in the history. At 200 bytes each, they use 3 MiB.
 const ENTRIES_MAX: usize = 16_384;

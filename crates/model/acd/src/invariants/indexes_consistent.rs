@@ -3,17 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::ids::{AgentId, CellTime, LogIndex, QueueId, SiteId};
+use types::routing_config::{Pool, Residency};
+
 use super::InvariantKind;
 use super::framework::{CheckResult, FullState, Invariant, ViolationSubject, violated};
 use super::reference::{self, AgentWorkload};
 use crate::agent::Agent;
-use crate::available_agents::AvailableAgents;
+use crate::agent::available::AvailableAgents;
 use crate::conversation::Phase;
-use crate::indexes::{CellIndexes, Gauges, QueueSortKey};
-use crate::routing_classes::{ClassKey, RoutingClass};
+use crate::matching::routing_classes::{ClassKey, RoutingClass};
+use crate::state::indexes::{CellIndexes, Gauges, QueueSortKey};
 use crate::state::{ROUTING_CONFIGS_MAX, State};
-use types::ids::{AgentId, CellTime, LogIndex, QueueId, SiteId};
-use types::routing_config::{Pool, Residency};
 
 #[derive(Default)]
 pub(super) struct IndexesConsistent;
@@ -314,7 +315,7 @@ fn classes(state: &State) -> (WaitingByClass, AvailabilityByClass) {
 mod tests {
     use super::super::fixtures::*;
     use super::*;
-    use crate::staffing_index::StaffingIndex;
+    use crate::agent::staffing_index::StaffingIndex;
     use crate::testing::{agent, site};
     use types::ids::RoutingConfigVersion;
 

@@ -3,10 +3,11 @@
 //! The extensions are computed from events. The state machine's own leader record is read only
 //! once, when checking starts. Due times are computed in `timers`.
 
-use crate::event::Event;
-use crate::meta::EXTENSIONS_MAX;
-use crate::state::State;
 use types::ids::CellTime;
+
+use crate::event::Event;
+use crate::state::State;
+use crate::state::meta::EXTENSIONS_MAX;
 
 /// The history of leader changes that affect deadlines.
 #[derive(Debug, Default, Clone)]

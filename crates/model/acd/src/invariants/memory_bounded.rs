@@ -1,21 +1,22 @@
 //! Invariant: memory use is bounded. Every list in a record or in the cell stays within its size
 //! limit.
 
+use types::routing_config::ATTRIBUTES_MAX;
+
 use super::InvariantKind;
 use super::framework::{
     AppliedEntry, CheckResult, FullState, Invariant, ViolationSubject, violated,
 };
 use super::shadow::ShadowState;
+use crate::agent::hourly_usage::MINUTES_MAX;
 use crate::agent::{DETACHED_WRAP_UPS_MAX, DEVICES_MAX};
 use crate::archive::LINGERING_MAX;
+use crate::command::idempotency::{FINAL_REQUESTS_MAX, REQUESTS_MAX, ROLE_REQUESTS_MAX};
 use crate::conversation::{Conversation, ENTRIES_MAX, Phase, SKIPPED_AGENTS_MAX, STAFF_LIMIT};
-use crate::hourly_usage::MINUTES_MAX;
-use crate::idempotency::{FINAL_REQUESTS_MAX, REQUESTS_MAX, ROLE_REQUESTS_MAX};
-use crate::meta::EXTENSIONS_MAX;
-use crate::queue_stats::{ENDED_OFFERS_MAX, RECENT_SLICES, SPIKE_WINDOW_S};
-use crate::routing_decisions::{CONSIDERED_MAX, EXCLUSIONS_MAX, ROUTING_DECISIONS_MAX};
+use crate::matching::routing_decisions::{CONSIDERED_MAX, EXCLUSIONS_MAX, ROUTING_DECISIONS_MAX};
+use crate::state::meta::EXTENSIONS_MAX;
+use crate::state::queue_stats::{ENDED_OFFERS_MAX, RECENT_SLICES, SPIKE_WINDOW_S};
 use crate::state::{CONVERSATIONS_MAX, ROUTING_CONFIGS_MAX, State};
-use types::routing_config::ATTRIBUTES_MAX;
 
 /// Maximum number of rows in an idempotency table, which has separate quotas for customers, agents
 /// and supervisors.
@@ -149,7 +150,7 @@ mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::conversation::SkippedAgent;
-    use crate::meta::TimerExtension;
+    use crate::state::meta::TimerExtension;
     use crate::testing::*;
     use types::ids::CellTime;
 

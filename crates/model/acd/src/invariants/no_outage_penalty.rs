@@ -8,20 +8,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::InvariantKind;
+use types::ids::{AgentId, CellTime, ChannelId, ConversationId, OfferId, QueueId};
+
 use super::framework::{AppliedEntry, CheckResult, Invariant, ViolationSubject, violated};
-use super::reference;
 use super::shadow::ShadowState;
 use super::timers::abandon_timeout_in_any_phase;
+use super::{InvariantKind, reference};
 use crate::agent::Agent;
 use crate::command::{Command, LeaseState};
+use crate::conversation::transcript::{HoldReason, ItemKind, RequeueReason};
 use crate::conversation::{Conversation, Ending, Phase};
 use crate::cross_cell::ReservationOutcome;
 use crate::event::Event;
-use crate::queue_stats::OfferOutcome;
 use crate::state::State;
-use crate::transcript::{HoldReason, ItemKind, RequeueReason};
-use types::ids::{AgentId, CellTime, ChannelId, ConversationId, OfferId, QueueId};
+use crate::state::queue_stats::OfferOutcome;
 
 /// Minimum number of agent heartbeat intervals that a new leader must wait before it expires any
 /// agent's presence lease.

@@ -7,16 +7,17 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::super::agent::{Agent, Shift};
-use super::super::calls::KeptFor;
-use super::super::command::{AgentStatus, LeaseState};
-use super::super::conversation::{Conversation, Exclusivity, Phase};
-use super::super::routing_classes::ClassKey;
-use super::super::state::State;
 use types::ids::{AgentId, CellTime, ChannelId, LogIndex, QueueId, RoutingConfigVersion};
 use types::routing_config::{
     Distribution, Priority, QueueConfig, Requirement, Residency, Strategy,
 };
+
+use super::super::agent::{Agent, Shift};
+use super::super::command::{AgentStatus, LeaseState};
+use super::super::conversation::{Conversation, Exclusivity, Phase};
+use super::super::state::State;
+use crate::matching::calls::KeptFor;
+use crate::matching::routing_classes::ClassKey;
 
 /// The capacity that an agent has in use: the channel and units of each conversation.
 pub type AgentWorkload = Vec<(ChannelId, u32)>;

@@ -6,11 +6,13 @@ use super::framework::{
     AppliedEntry, CheckResult, FullState, Invariant, ViolationSubject, violated,
 };
 use super::shadow::ShadowState;
+use crate::command::idempotency::{
+    FINAL_REQUESTS_MAX, IdempotencyRecord, REQUESTS_MAX, ROLE_REQUESTS_MAX,
+};
 use crate::conversation::Conversation;
+use crate::conversation::transcript::{Author, Item};
 use crate::event::{Event, IdempotencyScope};
-use crate::idempotency::{FINAL_REQUESTS_MAX, IdempotencyRecord, REQUESTS_MAX, ROLE_REQUESTS_MAX};
 use crate::state::{CustomerRecordKey, State};
-use crate::transcript::{Author, Item};
 
 #[derive(Default)]
 pub(super) struct RequestsIdempotent;

@@ -3,17 +3,18 @@
 //! The state machine's deadline index holds only the earliest timer. This module computes all of
 //! them, independently of that index. `deadlines_fire_once` checks that they fire.
 
+use types::ids::CellTime;
+use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
+
 use super::leader_history::LeaderHistory;
 use super::reference;
 use crate::agent::Agent;
 use crate::command::LeaseState;
+use crate::command::idempotency::IDEMPOTENCY_TTL_MS;
+use crate::conversation::transcript::HoldReason;
 use crate::conversation::{Active, Conversation, Exclusivity, OnHold, Phase, Waiting};
-use crate::deadlines::{MATCH_DEFERRAL_MS, REMOTE_CALL_POLL_MS, Timer};
-use crate::idempotency::IDEMPOTENCY_TTL_MS;
 use crate::state::State;
-use crate::transcript::HoldReason;
-use types::ids::CellTime;
-use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
+use crate::state::deadlines::{MATCH_DEFERRAL_MS, REMOTE_CALL_POLL_MS, Timer};
 
 /// The timers of an active conversation that apply only to a live chat.
 const CHAT_TIMERS: [Timer; 4] =
@@ -286,7 +287,7 @@ pub(super) fn abandon_timeout_in_any_phase(
 mod tests {
     use super::super::fixtures::*;
     use super::*;
-    use crate::deadlines::first_due;
+    use crate::state::deadlines::first_due;
 
     #[test]
     fn earliest_timer_matches_state_machine_deadline() {

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acd::agent::Turn;
-use acd::cell_selection::CellSelection;
 use acd::command::{
     AgentTarget, ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered,
     RequestRemoteAgent, Reserve,
@@ -18,6 +17,7 @@ use acd::cross_cell::{
     RemoteAgent, RemoteAgentCriteria, RemoteAgentRequest, RemoteQueuePriority, RemoteRequestStage,
     Reservation, ReservationOutcome, ReservationReply,
 };
+use acd::matching::cell_selection::CellSelection;
 use proto_internal::store::v1 as pb;
 use types::ids::{CellId, CellTime, LogIndex, RoutingConfigVersion, Session};
 
@@ -31,7 +31,6 @@ use crate::ids::{
     bad_enum, conversation, conversation_to_wire, name, narrow_u8, offer, offer_to_wire,
     optional_name, required,
 };
-
 use crate::routing_config::from_wire::priority;
 use crate::routing_config::to_wire::priority as priority_to_wire;
 use crate::routing_config::{residency, residency_to_wire};

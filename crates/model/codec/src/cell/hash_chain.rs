@@ -17,11 +17,11 @@
 
 use std::mem;
 
-use acd::checkpoint::Digest;
 use acd::command::Entry;
+use acd::command::refusal::Refusal;
+use acd::command::reply::CommandResult;
 use acd::event::Event;
-use acd::refusal::Refusal;
-use acd::reply::CommandResult;
+use acd::state::checkpoint::Digest;
 use acd::{Applied, Cell};
 use prost::Message as _;
 use serde::Serialize;

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use acd::Cell;
-use acd::checkpoint::Digest;
 use acd::command::{Actor, Command, Entry, Open, Send};
 use acd::event::Event;
+use acd::state::checkpoint::Digest;
 use types::ids::{
     Body, CellId, CellTime, ConversationId, LogIndex, RequestId, RoutingConfigVersion,
 };

@@ -2,7 +2,7 @@
 //!
 //! Every value round-trips unchanged, and decoding validates every field.
 
-use acd::limits::{ActiveLimits, Limits, SetLimits};
+use acd::agent::limits::{ActiveLimits, Limits, SetLimits};
 use proto_internal::store::v1 as pb;
 
 use super::assignment::{skills, skills_to_wire};

@@ -3,8 +3,8 @@
 //! The same message is used in the log and in the call to the cell's leader. The command is
 //! documented in the `acd` crate.
 
-use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
-use acd::redaction::{Place, Redaction, Span};
+use acd::archive::purge::{ArchiveRewrite, Purge, RewrittenRange};
+use acd::conversation::redaction::{Place, Redaction, Span};
 use prost::Message as _;
 use proto_internal::store::v1 as pb;
 use types::ids::{LogIndex, Sequence};

@@ -5,8 +5,10 @@
 //! are encoded in `snapshot`, and the remote agent requests that carry these inputs in
 //! `cell::cross_cell`.
 
-use acd::cell_selection::{CELLS_MAX, CellLoadSample, CellSelection, CellVerdict};
-use acd::routing_decisions::{Exclusion, RankMetric, RankedCandidate, RoutingAlternatives};
+use acd::matching::cell_selection::{CELLS_MAX, CellLoadSample, CellSelection, CellVerdict};
+use acd::matching::routing_decisions::{
+    Exclusion, RankMetric, RankedCandidate, RoutingAlternatives,
+};
 use proto_internal::store::v1::{self as pb, considered_agent::Criterion};
 use types::ids::{AgentId, CellId};
 

@@ -1,7 +1,7 @@
 //! Encodes and decodes the commands of tickets, and what a conversation keeps of them.
 
 use acd::command::{Answer, Route};
-use acd::ticket_routing::{Assignee, TicketRouting};
+use acd::conversation::ticket_routing::{Assignee, TicketRouting};
 use proto_internal::store::v1 as pb;
 use types::ids::{CellTime, Sequence};
 

@@ -14,13 +14,12 @@ use topology::command::{
     ForceNewCluster, Join, LayoutChange, NodeAddresses, NodeCredential, PlaceCell, RemoveNode,
     ReplaceSite, Resume, RetireSite, SiteDescriptor, StageLayout, TimingProfile,
 };
-use topology::layout::Layout;
-use topology::rtt::SiteRtts;
+use topology::placement::layout::Layout;
+use topology::placement::rtt::SiteRtts;
 use types::ids::{CellId, CellTime, MachineVersion, NodeId, RoutingConfigVersion, SiteId};
 
 use crate::cell::migration::agent_placements;
-use crate::error::CodecError;
-use crate::error::check_machine_version;
+use crate::error::{CodecError, check_machine_version};
 use crate::ids::{name, request_id, required};
 use crate::records::shared_txn;
 

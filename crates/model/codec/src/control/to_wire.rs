@@ -13,8 +13,8 @@ use topology::command::{
     NodeCredential, PlaceCell, RemoveNode, ReplaceSite, Resume, RetireSite, SiteDescriptor,
     StageLayout, TimingProfile,
 };
-use topology::layout::Layout;
-use topology::rtt::SiteRtts;
+use topology::placement::layout::Layout;
+use topology::placement::rtt::SiteRtts;
 use types::ids::{CellId, NodeId, SiteId};
 
 use super::CONTROL_ENTRY_FORMAT;

@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use text::suggest::nearest;
 use toml_edit::{Item, TableLike, Value};
 use topology::{PathSegment, RoutingKeyPath};
 use types::ids::IdError;
+use types::text::suggest::nearest;
 
-use super::RoutingTomlError;
-use super::values;
+use super::{RoutingTomlError, values};
 
 /// Keys that suggest a misnamed or misplaced overflow step.
 const MISPLACED_OVERFLOW_KEYS: [&str; 4] = ["step", "steps", "overflow", "action"];

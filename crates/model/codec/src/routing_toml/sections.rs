@@ -12,12 +12,12 @@ use types::routing_config::{
     IntakeCriteria, IntakeRule, Level, Pool, RecentContacts, Residency, RoutingConfig,
     RoutingPolicy, SiteRoutingConfig,
 };
+use types::text::normalize_tag;
 
 use super::eligibility::compile_condition;
 use super::keywords::{ATTRIBUTE_TYPE, PRIORITY};
 use super::queues;
 use super::reader::{TomlReader, TomlSection};
-use text::normalize_tag;
 
 /// The default capacity of an agent, in capacity units.
 pub(super) const DEFAULT_CAPACITY: u32 = 100;

@@ -24,7 +24,7 @@ use super::{names, texts};
 
 /// Generates tags and topics in the normalized form that the parser returns.
 fn tags() -> impl Strategy<Value = String> {
-    texts().prop_map(|text| text::normalize_tag(&text))
+    texts().prop_map(|text| types::text::normalize_tag(&text))
 }
 
 fn levels() -> impl Strategy<Value = Level> {

@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acd::SnapshotRecord;
+use acd::agent::hourly_usage::HandledMinute;
 use acd::agent::{Agent, ChannelBackoff, DetachedWrapUp, RemoteWrapUp, StatusOverride};
 use acd::archive::{ArchiveRecord, ArchivedRange};
-use acd::checkpoint::{Checkpoint, Digest};
-use acd::hourly_usage::HandledMinute;
-use acd::idempotency::{IdempotencyRecord, Principal};
-use acd::indexes::QueueSortKey;
-use acd::meta::{LeaderRecord, Meta, TimerExtension};
-use acd::queue_stats::{
+use acd::command::idempotency::{IdempotencyRecord, Principal};
+use acd::command::reply::{CommandResult, LoggedIn, Opened, Owned, Sent, Ticked};
+use acd::state::checkpoint::{Checkpoint, Digest};
+use acd::state::indexes::QueueSortKey;
+use acd::state::meta::{LeaderRecord, Meta, TimerExtension};
+use acd::state::queue_stats::{
     CustomerRecord, EndedOffer, OfferOutcome, QueueOverride, QueueRecord, RecentSlice, SpikeSecond,
     Totals,
 };
-use acd::reply::{CommandResult, LoggedIn, Opened, Owned, Sent, Ticked};
 use proto_internal::store::v1::{self as pb, cell_record::Record as Body};
 use types::ids::{
     AccountId, CellId, CellTime, LogIndex, OwnerEpoch, RoutingConfigVersion, Sequence, Session,

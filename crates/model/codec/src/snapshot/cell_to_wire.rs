@@ -3,17 +3,17 @@
 //! Every persistent field is written. The reverse conversion is in `cell_from_wire`.
 
 use acd::SnapshotRecord;
+use acd::agent::hourly_usage::HandledMinute;
 use acd::agent::{Agent, ChannelBackoff, DetachedWrapUp, Shift, StatusOverride};
 use acd::archive::ArchivedRange;
-use acd::checkpoint::Digest;
-use acd::hourly_usage::HandledMinute;
-use acd::idempotency::{IdempotencyRecord, Principal};
-use acd::indexes::QueueSortKey;
-use acd::meta::Meta;
-use acd::queue_stats::{
+use acd::command::idempotency::{IdempotencyRecord, Principal};
+use acd::command::reply::CommandResult;
+use acd::state::checkpoint::Digest;
+use acd::state::indexes::QueueSortKey;
+use acd::state::meta::Meta;
+use acd::state::queue_stats::{
     CustomerRecord, EndedOffer, OfferOutcome, QueueOverride, QueueRecord, Totals,
 };
-use acd::reply::CommandResult;
 use proto_internal::store::v1::{self as pb, cell_record::Record as Body};
 use types::ids::SiteId;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use proto_internal::store::v1::{self as pb, control_record::Record as Body};
 use records::Records;
-use topology::abandon::AbandonedCell;
-use topology::accounts::AccountHistory;
-use topology::home::AgentPlacement;
+use topology::customers::accounts::AccountHistory;
+use topology::customers::home::AgentPlacement;
+use topology::customers::lineage::RegionLineage;
 use topology::idempotency::ControlRequestRecord;
-use topology::lineage::RegionLineage;
+use topology::operations::abandon::AbandonedCell;
 use topology::reply::RequestScope;
 use topology::sites::SiteFailover;
 use topology::state::{

@@ -5,9 +5,9 @@
 //! `control_from_wire`.
 
 use proto_internal::store::v1::{self as pb, control_record::Record as Body};
-use topology::abandon::AbandonedCell;
-use topology::home::AgentPlacement;
+use topology::customers::home::AgentPlacement;
 use topology::idempotency::ControlRequestRecord;
+use topology::operations::abandon::AbandonedCell;
 use topology::reply::RequestScope;
 use topology::sites::SiteFailover;
 use topology::state::{

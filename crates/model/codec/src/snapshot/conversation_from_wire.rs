@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use acd::conversation::items::Items;
+use acd::conversation::transcript::{
+    Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
+};
 use acd::conversation::{
     Active, Closed, Conversation, CustomerDisconnect, Ending, Exclusivity, Offer, Offered, OnHold,
     Phase, Rating, SkippedAgent, Waiting, WrapUp,
 };
-use acd::items::Items;
-use acd::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
-use acd::transcript::{
-    Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
-};
+use acd::matching::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use mutants::mutant;
 use proto_internal::store::v1 as pb;
 use types::ids::{CellId, CellTime, LogIndex, OwnerEpoch, RoutingConfigVersion, Sequence, Session};

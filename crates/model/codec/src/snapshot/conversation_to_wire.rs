@@ -3,13 +3,13 @@
 //! Every persistent field is written, and derived data is omitted. The reverse conversion is in
 //! `conversation_from_wire`.
 
+use acd::conversation::transcript::{
+    Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
+};
 use acd::conversation::{
     Active, Closed, Conversation, Ending, Exclusivity, Offer, Offered, Phase, Rating, WrapUp,
 };
-use acd::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
-use acd::transcript::{
-    Author, HoldReason, Item, ItemKind, Message, NoticeKind, RemarkItem, RequeueReason,
-};
+use acd::matching::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use mutants::mutant;
 use proto_internal::store::v1 as pb;
 use types::routing_config::Strategy;

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acd::Cell;
-use acd::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
-use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, ClientInstance, Close,
     Command, CustomerPresence, Decline, Entry, HandOff, LeaderStarted, Lease, LeaseState, LogIn,
@@ -21,8 +19,9 @@ use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, RemoteRequestStage,
     ReservationOutcome, ReservationReply,
 };
-use types::buckets::Bucket;
-use types::buckets::{BucketSet, OwnedBuckets};
+use acd::matching::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
+use acd::state::checkpoint::{ChainHashes, Digest};
+use types::buckets::{Bucket, BucketSet, OwnedBuckets};
 use types::ids::{
     AgentId, Body, CellId, CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, RequestId,
     RoutingConfigVersion, Session,

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use acd::Cell;
+use acd::agent::limits::{Limits, SetLimits};
 use acd::command::{Command, Entry, Open};
 use acd::conversation::Phase;
 use acd::cross_cell::RemoteRequestStage;
-use acd::limits::{Limits, SetLimits};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use topology::abandon::AbandonedCell;
 use topology::command::{
     ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ClusterId, ControlCommand, CreateCell,
     DecommissionNode, Drain, DrainTarget, Join, LayoutChange, NodeAddresses, RemoveNode,
     SiteDescriptor, StageLayout, TimingProfile,
 };
-use topology::home::AgentPlacement;
-use topology::lineage::RegionLineage;
+use topology::customers::home::AgentPlacement;
+use topology::customers::lineage::RegionLineage;
+use topology::operations::abandon::AbandonedCell;
 use topology::placement::candidate_members;
 use topology::{ControlEntry, ControlState, ControlStateMachine, SiteState};
 use types::ids::{
@@ -386,7 +386,7 @@ fn control() -> ControlStateMachine {
     let placement = AgentPlacement { cell: CellId(1), since: LogIndex(7) };
     state.agent_placements.insert("ana".parse().expect("well formed"), placement);
     let sites = ["fra", "sha"].map(|site| site.parse().expect("well formed"));
-    let history = topology::accounts::AccountHistory {
+    let history = topology::customers::accounts::AccountHistory {
         cells: vec![CellId(1)],
         residency: types::routing_config::Residency::restricted_to(sites.into()),
         reassigned_in: Some(types::ids::RoutingConfigVersion(2)),

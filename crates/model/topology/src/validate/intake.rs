@@ -5,16 +5,17 @@
 
 use std::collections::BTreeSet;
 
-use super::reachability::{ReachableQueues, shadows};
-use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
-use text::normalize_tag;
-use time_units::DAY_MS;
 use types::expression::{AttributeRef, Expression};
 use types::ids::{AttributeId, ChannelId, IntentId, LanguageId, NAME_BYTES_MAX, QueueId, SiteId};
 use types::routing_config::{
     AttributeConfig, AttributeType, BUILT_IN_ATTRIBUTES, ChannelAccountConfig, ContactAttribute,
     FLAGS, IntakeRule, RoutingConfig, parse_range,
 };
+use types::text::normalize_tag;
+use types::time_units::DAY_MS;
+
+use super::reachability::{ReachableQueues, shadows};
+use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
 
 /// Maximum number of values that an attribute can list. Declare the attribute as free text if it
 /// needs more.

@@ -2,9 +2,10 @@
 //!
 //! The `acd` crate defines what each timer does.
 
-use super::{ErrorCollector, RoutingKeyPath, TIMER_MS_MAX, UNITS_MAX, ValidationProblem};
-use time_units::DAY_MS;
 use types::routing_config::{QueueTimers, RoutingConfig, StickyRouting};
+use types::time_units::DAY_MS;
+
+use super::{ErrorCollector, RoutingKeyPath, TIMER_MS_MAX, UNITS_MAX, ValidationProblem};
 
 /// Minimum of a queue's `agent_lost` timer (how long an agent's client may be silent).
 const AGENT_LOST_MS_MIN: u64 = 15_000;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use acd::command::idempotency::IDEMPOTENCY_TTL_MS;
+use acd::command::refusal::Refusal;
+use acd::command::reply::{CommandResult, Reply};
 use acd::command::*;
 use acd::conversation::Conversation;
-use acd::idempotency::IDEMPOTENCY_TTL_MS;
-use acd::refusal::Refusal;
-use acd::reply::{CommandResult, Reply};
+use acd::conversation::transcript::ItemKind;
 use acd::state::CONVERSATIONS_MAX;
 use acd::testing::*;
-use acd::transcript::ItemKind;
 use acd::{Cell, InjectedState, SnapshotRecord};
 use types::ids::*;
 

@@ -1,7 +1,7 @@
 //! Tests for queue statistics, which are derived entirely from the log.
 
 use acd::command::*;
-use acd::indexes::Gauges;
+use acd::state::indexes::Gauges;
 use acd::testing::*;
 use types::ids::CellTime;
 

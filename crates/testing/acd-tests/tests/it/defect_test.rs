@@ -1,10 +1,10 @@
 //! Tests that an injected panic quarantines (freezes) one conversation and affects nothing else.
 
+use acd::command::refusal::Refusal;
 use acd::command::*;
 use acd::conversation::Phase;
 use acd::event::{Alarm, Event};
-use acd::queue_stats::OfferOutcome;
-use acd::refusal::Refusal;
+use acd::state::queue_stats::OfferOutcome;
 use acd::testing::*;
 use types::ids::*;
 

@@ -3,10 +3,10 @@
 //! It uses only the previous state and the emitted events, so it is independent of the deadline
 //! index. The `deadlines` module computes when a deadline is due.
 
+use acd::conversation::transcript::{HoldReason, ItemKind, RequeueReason};
 use acd::conversation::{Ending, Exclusivity, Phase};
 use acd::event::{Event, Warning};
-use acd::queue_stats::OfferOutcome;
-use acd::transcript::{HoldReason, ItemKind, RequeueReason};
+use acd::state::queue_stats::OfferOutcome;
 use acd::{Applied, State};
 use types::ids::CellTime;
 

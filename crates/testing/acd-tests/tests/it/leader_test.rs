@@ -1,9 +1,9 @@
 //! Tests that a leader change never penalizes agents or customers, and that repeated changes do not
 //! extend deadlines indefinitely.
 
+use acd::command::refusal::Refusal;
 use acd::command::*;
 use acd::event::{Alarm, Event};
-use acd::refusal::Refusal;
 use acd::testing::*;
 use types::ids::*;
 

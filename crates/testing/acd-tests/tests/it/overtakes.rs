@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use acd::conversation::{Conversation, Exclusivity, Phase};
 use acd::event::{Event, OfferMade};
-use acd::routing_decisions::RoutingMethod;
+use acd::matching::routing_decisions::RoutingMethod;
 use acd::testing::reference::{self, AgentWorkload};
 use acd::{Applied, State};
 use types::ids::{AgentId, ConversationId};

@@ -4,11 +4,11 @@
 //! them. The cells are checked for consistency after every delivery. Individual tests decide which
 //! messages are lost.
 
+use acd::command::reply::{CommandResult, Reply};
 use acd::command::*;
 use acd::cross_cell::{
     CrossCellMessage, CrossCellState, ReservationReply, SharedWork, UnknownWork,
 };
-use acd::reply::{CommandResult, Reply};
 use acd::testing::*;
 use types::ids::*;
 use types::routing_config::RoutingConfig;

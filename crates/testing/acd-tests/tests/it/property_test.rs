@@ -4,23 +4,23 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use acd::command::*;
+use acd::conversation::Phase;
+use acd::conversation::ticket_routing::Assignee;
+use acd::invariants::{InvariantChecker, check_invariants, check_state_transition};
+use acd::testing::*;
+use acd::{Applied, Cell, State};
 use proptest::prelude::{any, prop_assert, prop_oneof};
 use proptest::strategy::Strategy as _;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use types::ids::*;
+use types::routing_config::*;
 
 use super::fired_deadlines::{DEADLINE_KINDS, fired_kinds};
 use super::overtakes::check_overtakes;
 use super::random_configs::random_config;
 use super::retries::{OriginalRequest, check_retry, pick_original};
 use super::supervisor_actions::{random_queue_command, random_supervisor_command};
-use acd::command::*;
-use acd::conversation::Phase;
-use acd::invariants::{InvariantChecker, check_invariants, check_state_transition};
-use acd::testing::*;
-use acd::ticket_routing::Assignee;
-use acd::{Applied, Cell, State};
-use types::ids::*;
-use types::routing_config::*;
 
 /// One random step: the kind of command, and random values that select its target and variant.
 #[derive(Debug, Clone)]

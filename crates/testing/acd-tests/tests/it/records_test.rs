@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use acd::Cell;
+use acd::command::refusal::Refusal;
 use acd::command::{Actor, Command, LeaseState, Rate};
-use acd::refusal::Refusal;
 use acd::testing::*;
 use records::{Key, MESSAGE_EVENTS_KIND, Precondition, Record, Txn, TxnError};
 

@@ -3,9 +3,9 @@
 //! A retry must get the original reply and must not write or count anything again. The
 //! `idempotency` module stores the replies.
 
+use acd::command::refusal::Refusal;
 use acd::command::*;
 use acd::event::Event;
-use acd::refusal::Refusal;
 use acd::{Applied, State};
 use types::ids::{CellTime, RoutingConfigVersion};
 
@@ -67,7 +67,8 @@ pub(super) fn check_retry(original: &OriginalRequest, done: &Applied, state: &St
             | Command::PauseQueue(_)
             | Command::ResumeQueue(_)
     );
-    let unexpired = state.now().since_ms(original.now) < acd::idempotency::IDEMPOTENCY_TTL_MS;
+    let unexpired =
+        state.now().since_ms(original.now) < acd::command::idempotency::IDEMPOTENCY_TTL_MS;
     // A new routing configuration may have removed the agent or queue, along with its idempotency
     // records.
     if !unexpired

@@ -1,10 +1,10 @@
 //! Tests for activating a new routing configuration.
 
+use acd::command::refusal::Refusal;
+use acd::command::reply::CommandResult;
 use acd::command::*;
 use acd::conversation::Phase;
 use acd::event::{Alarm, Event};
-use acd::refusal::Refusal;
-use acd::reply::CommandResult;
 use acd::testing::*;
 use types::ids::*;
 use types::routing_config::*;

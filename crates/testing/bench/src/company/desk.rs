@@ -15,12 +15,12 @@ use client::api::agent_session_request::Request;
 use client::api::agent_session_response::Response;
 use client::api::author::Kind;
 use client::api::transcript_item::Content;
+use demo::scripted::ScriptedAgent;
 use futures::future::join3;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use platform::real::SystemClock;
-use scripted::ScriptedAgent;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -296,7 +296,8 @@ impl Desk {
 pub async fn next_response(messages: &mut Messages) -> Result<Option<Response>, Failure> {
     let json = serde_json::from_slice(&messages.next().await?);
     let json = json.map_err(|error| Failure::new("JSON", &error))?;
-    let parsed = cli_core::json::parse::<AgentSessionResponse>("AgentSessionResponse", json);
+    let parsed =
+        cli_services::support::json::parse::<AgentSessionResponse>("AgentSessionResponse", json);
     let parsed = parsed.map_err(|error| Failure::new("JSON", &error.message))?;
     match parsed.response {
         Some(Response::Ended(ended)) => Err(Failure::ended(Some(&ended))),

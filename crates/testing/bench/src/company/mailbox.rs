@@ -8,10 +8,10 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fake_mail::{Listeners, MailServer, SentMail};
 use parking_lot::Mutex;
 use platform::{AbortOnDrop, Executor};
 use serde_json::json;
+use service_testkit::fake_mail::{Listeners, MailServer, SentMail};
 use tokio::time::{Instant, sleep_until};
 
 use super::Company;

@@ -8,11 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::anyhow;
+use kit::{DAY_MS, HOUR_MS, MINUTE_MS, ServiceContext, StaffDirectory, StaffUser, Transaction};
 use platform::Random;
 use proto_api::v1::{Principal, Refusal, Role};
-use service_kit::{
-    DAY_MS, HOUR_MS, MINUTE_MS, ServiceContext, StaffDirectory, StaffUser, Transaction,
-};
 use tickets::testing::{Step, TicketBuilder};
 use tickets::v1::{NewComment, Ticket, TicketChanges, TicketSource, TicketStatus};
 
@@ -267,7 +265,7 @@ impl Generator {
 
 #[cfg(test)]
 mod tests {
-    use service_kit::{Registry, testing};
+    use kit::{Registry, testing};
     use tickets::v1::GetTicketRequest;
 
     use super::*;
@@ -276,7 +274,8 @@ mod tests {
 
     #[tokio::test]
     async fn old_ticket_has_the_size_and_the_timeline_of_a_worked_one() {
-        let mut context = testing::context(platform::memory::env(1), config::Config::default()).0;
+        let mut context =
+            testing::context(platform::memory::env(1), platform::config::Config::default()).0;
         let routing = codec::routing_toml::parse(ROUTING_CONFIG).unwrap();
         let cluster = testing::MemoryCluster::default();
         *cluster.routing.lock() = Some(Arc::new(routing));

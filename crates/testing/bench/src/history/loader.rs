@@ -9,15 +9,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use config::{Config, ConfigSources, LayeredConfig};
 use futures::stream::{self, StreamExt as _};
+use kit::{ServiceContext, Store, Transaction};
 use platform::Env;
+use platform::config::{Config, ConfigSources, LayeredConfig};
 use platform::real::Threads;
+use ports::requests::errors::is_transient;
 use proto_api::v1::Refusal;
 use records::{Key, Query, Usage};
-use requests::errors::is_transient;
 use serde::{Deserialize, Serialize};
-use service_kit::{ServiceContext, Store, Transaction};
 use tickets::testing::{ENTRY_KIND, TICKET_KIND};
 use tokio::time::{Instant, sleep, timeout};
 

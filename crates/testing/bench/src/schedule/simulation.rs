@@ -9,7 +9,7 @@ use std::sync::Arc;
 use platform::Random;
 use serde::Serialize;
 use shift_planner::{INTERVAL_MS, Problem, Shift};
-use time_units::DAY_MS;
+use types::time_units::DAY_MS;
 use whatif::distributions::{exponential_ms, log_normal_ms};
 use whatif::simulator::{CellLatency, SimulationConfig, simulate};
 use whatif::workload::{

@@ -66,7 +66,7 @@ pub fn generate(customers: usize, agents: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use requests::limits::ROUTING_CONFIG_BYTES_MAX;
+    use ports::requests::limits::ROUTING_CONFIG_BYTES_MAX;
 
     use super::*;
 

@@ -35,9 +35,9 @@ const EVENT_TYPES: [&str; 3] = ["conversation.closed", "bot.*", "ticket.*"];
 pub async fn enable_bots(cluster: &LocalCluster) -> anyhow::Result<()> {
     let client = setup::admin_client(cluster, 0)?;
     for site in 0..SITES.len() {
-        let request = bots::v1::SetBotRequest {
+        let request = self_service::bots::v1::SetBotRequest {
             account: routing_config::account(site, true),
-            bot: Some(bots::v1::Bot { enabled: true, ..Default::default() }),
+            bot: Some(self_service::bots::v1::Bot { enabled: true, ..Default::default() }),
             ..Default::default()
         };
         client.call(request).await.context("enabling a bot")?;
@@ -53,7 +53,7 @@ pub async fn prepare<'a>(
 ) -> anyhow::Result<FuturesUnordered<LocalBoxFuture<'a, ()>>> {
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let listener = Tcp.listen(loopback).await?;
-    let request = webhooks::v1::AddWebhookRequest {
+    let request = admin::webhooks::v1::AddWebhookRequest {
         url: format!("http://{}/events", listener.local_addr()?),
         allow_private_host: true,
         event_types: EVENT_TYPES.map(str::to_owned).to_vec(),
@@ -107,7 +107,7 @@ async fn write_ticket(soak: &Soak, client: &Client, number: usize) -> Result<(),
 
 async fn poll_wallboard(soak: &Soak, client: Client) {
     loop {
-        match client.call(wallboard::v1::GetWallboardRequest {}).await {
+        match client.call(reports::wallboard::v1::GetWallboardRequest {}).await {
             Ok(_) => soak.state().activity.wallboard_polls += 1,
             Err(error) => soak.count_failure("wallboard", error),
         }

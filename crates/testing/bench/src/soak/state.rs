@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cli_core::latency::LatencyHistogram;
+use cli_services::support::latency::LatencyHistogram;
 use client::CallError;
 use client::api::{self, agent_session_request, stream_conversation_request};
-use scripted::Assignment;
+use demo::scripted::Assignment;
 use serde::Serialize;
 use testkit::cluster::SITES;
 use tokio::sync::{Semaphore, mpsc, oneshot};

@@ -7,8 +7,8 @@ use testkit::bearer::with_token;
 use tonic::Status;
 
 use super::{ObservedReasons, formed};
-use crate::conversations::anonymous_client_of;
 use crate::credentials::admin_token;
+use crate::engine::conversations::anonymous_client_of;
 use crate::stubs::{RawClient, connect_anonymously};
 
 async fn call<Q: Rpc>(client: &RawClient, request: Q) -> Result<Vec<u8>, Status> {

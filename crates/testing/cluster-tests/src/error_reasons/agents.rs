@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
 use super::{ObservedReasons, formed};
-use crate::conversations::{WAIT, client_of};
+use crate::engine::conversations::{WAIT, client_of};
 use crate::stubs::Stubs;
 
 /// After this time without a heartbeat, an agent's presence is in doubt, but the agent does not yet

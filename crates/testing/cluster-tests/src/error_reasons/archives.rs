@@ -13,8 +13,8 @@ use server::dev::{DevCluster, DevOptions};
 use testkit::bearer::AuthChannel;
 
 use super::{ObservedReasons, ROUTING_CONFIG};
-use crate::archiving::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
-use crate::conversations::{formed_with, slow_heartbeat_options};
+use crate::archives::archiving::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
+use crate::engine::conversations::{formed_with, slow_heartbeat_options};
 use crate::stubs::{Stubs, opening};
 use crate::time::fast_forward;
 

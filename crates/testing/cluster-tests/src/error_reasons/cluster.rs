@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use bootstrap::{InitOptions, init};
-use forward::link;
+use cluster::bootstrap::{InitOptions, init};
+use cluster::forward::link;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
 use platform::memory;
 use proto_api::v1::{ErrorReason as R, OpenRequest};
@@ -22,7 +22,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     let config = config(&options, 0);
     let sample = InitOptions {
         routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
-        ..crate::startup::lan_options()
+        ..crate::operations::startup::lan_options()
     };
     init(&config, &env, sample).await.unwrap();
     let node = run(config, env.clone()).await.unwrap();
@@ -42,7 +42,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         site: "fra".to_owned(),
         api_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
-        version: control_state::VERSION.to_owned(),
+        version: cluster::control_state::VERSION.to_owned(),
         machine_version: types::version::NEWEST_VERSION.0,
         ..JoinRequest::default()
     };

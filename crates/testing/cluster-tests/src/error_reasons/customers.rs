@@ -61,7 +61,7 @@ async fn message_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &long).await);
     assert_eq!(metadata["limitBytes"], "65536");
     send(node, &id, &long[1..]).await.unwrap();
-    let frame = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
+    let frame = "x".repeat(ports::requests::limits::RECEIVE_BYTES_MAX);
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &frame).await);
     assert_eq!(metadata["limitBytes"], "1048576", "the message is rejected before decoding");
     let raw = RawClient(node.channel.clone());

@@ -7,7 +7,7 @@ use server::dev::DevCluster;
 use tonic::{Response, Status};
 
 use super::{ObservedReasons, formed};
-use crate::divergence::cell;
+use crate::faults::divergence::cell;
 use crate::stubs::{Stubs, opening};
 
 pub(super) async fn trigger_reasons() -> ObservedReasons {

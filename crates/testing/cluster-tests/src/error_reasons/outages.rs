@@ -8,7 +8,7 @@ use server::dev::DevCluster;
 use tonic::{Response, Status};
 
 use super::{ObservedReasons, formed};
-use crate::conversations::addresses_leader_last;
+use crate::engine::conversations::addresses_leader_last;
 use crate::stubs::Stubs;
 
 /// A cluster with open conversations in which only one node, the leader or a follower, is still

@@ -11,7 +11,7 @@ use testkit::bearer::AuthChannel;
 use tonic::Status;
 
 use super::{ObservedReasons, formed};
-use crate::conversations::addresses_leader_last;
+use crate::engine::conversations::addresses_leader_last;
 use crate::stubs::{ConversationStream, Stubs};
 
 /// Maximum number of streams per conversation.

@@ -16,7 +16,7 @@ use super::history::{Call, Outcome};
 use super::linear::{SequentialModel, TimedOp, Verdict, linearize, minimize_violation};
 use super::lists::{ListIndex, Listing};
 use super::{ViolationReport, supervisor_view};
-use crate::invariants::{idempotent_requests, refusal_final, same_transcripts};
+use crate::invariants::messages::{idempotent_requests, refusal_final, same_transcripts};
 
 /// Maximum number of search states per conversation. With 64 calls, a state takes about 100 bytes
 /// and is stored twice, so this allows 40 MB and a few seconds.

@@ -7,36 +7,36 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use acd::conversation::transcript::ItemKind;
 use acd::event::Event;
-use acd::indexes::Gauges;
 use acd::invariants::ViolationSubject;
-use acd::transcript::ItemKind;
+use acd::state::indexes::Gauges;
 use acd::{Cell, State};
+use kit::Address;
 use server::{RuleViolation, Verifier};
-use service_kit::Address;
 use storage::{ChainHash, LogRecord};
 use topology::ControlState;
 use types::ids::CellId;
 
 use super::ViolationReport;
 use super::ticket_log::TicketLog;
-use crate::invariants::cell_time::{CellTimeChecker, ClockSample};
-use crate::invariants::committed_immutable::{AppliedEntries, EntryFingerprint};
-use crate::invariants::committed_on_quorum::{CommitTracker, LeaderReport};
-use crate::invariants::deterministic_state::{self, StateHashes};
-use crate::invariants::election_safety::{Incarnation, LeadersByTerm};
-use crate::invariants::leader_completeness::LastAppliedByTerm;
-use crate::invariants::log_matching::LogChains;
-use crate::invariants::remote_capacity_reserved::MissingReservations;
-use crate::invariants::remote_requests_kept::OpenRemoteRequests;
+use crate::invariants::consensus::committed_immutable::{AppliedEntries, EntryFingerprint};
+use crate::invariants::consensus::committed_on_quorum::{CommitTracker, LeaderReport};
+use crate::invariants::consensus::deterministic_state::{self, StateHashes};
+use crate::invariants::consensus::election_safety::{Incarnation, LeadersByTerm};
+use crate::invariants::consensus::leader_completeness::LastAppliedByTerm;
+use crate::invariants::consensus::log_matching::LogChains;
+use crate::invariants::consensus::no_gap;
+use crate::invariants::consensus::restart_durability::AppliedWatermarks;
 use crate::invariants::requests_answered::StoredMessages;
-use crate::invariants::restart_durability::AppliedWatermarks;
-use crate::invariants::stats_match_state::{
+use crate::invariants::routing::cell_time::{CellTimeChecker, ClockSample};
+use crate::invariants::routing::remote_capacity_reserved::MissingReservations;
+use crate::invariants::routing::remote_requests_kept::OpenRemoteRequests;
+use crate::invariants::routing::stats_match_state::{
     self, AgentUnits, CellHistory, CellStats, QueueCounts, StatsHistory,
 };
-use crate::invariants::{
-    self, CheckResult, handover_list_complete, no_gap, no_panics, single_cell,
-};
+use crate::invariants::routing::{handover_list_complete, single_cell};
+use crate::invariants::{self, CheckResult, no_panics};
 
 /// Raft group ID of the control group.
 pub(super) const CONTROL: u32 = 0;

@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::ViolationReport;
-use crate::invariants::customer_attributes::AttributeTracker;
+use crate::invariants::CheckFailure;
 use crate::invariants::facts::ConversationFacts;
 pub use crate::invariants::facts::ObservedMessage;
-use crate::invariants::{
-    CheckFailure, acknowledged_present, idempotent_requests, monotonic_reads, refusal_final,
-    same_transcripts,
+use crate::invariants::messages::customer_attributes::AttributeTracker;
+use crate::invariants::messages::{
+    acknowledged_present, idempotent_requests, monotonic_reads, refusal_final, same_transcripts,
 };
 
 /// Number of recent events kept per conversation for violation reports.

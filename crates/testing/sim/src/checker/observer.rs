@@ -12,10 +12,11 @@ use types::ids::CellId;
 
 use super::groups::CONTROL;
 use super::{Checker, ViolationReport};
-use crate::invariants::committed_on_quorum::{self, LeaderReport};
-use crate::invariants::disconnects_detected::{DisconnectTracker, PresenceSample};
-use crate::invariants::election_safety::Incarnation;
-use crate::invariants::{CheckResult, archive_quorum, no_halts};
+use crate::invariants::CheckResult;
+use crate::invariants::consensus::committed_on_quorum::{self, LeaderReport};
+use crate::invariants::consensus::election_safety::Incarnation;
+use crate::invariants::consensus::{archive_quorum, no_halts};
+use crate::invariants::routing::disconnects_detected::{DisconnectTracker, PresenceSample};
 
 /// Maximum bytes of log entries read in one batch.
 const READ_BYTES: usize = 1 << 20;

@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use config::RaftConfig;
+use platform::config::RaftConfig;
 use platform::memory::MemoryDisk;
 use server::NodeInspector;
 use storage::EntryStorage;
 use types::ids::CellId;
 
 use crate::invariants::CheckResult;
-use crate::invariants::fatal_errors;
-use crate::invariants::files_bounded::{self, LogBounds, LogUsage};
-use crate::invariants::node_ids_unique::NodeIdTracker;
+use crate::invariants::consensus::fatal_errors;
+use crate::invariants::consensus::files_bounded::{self, LogBounds, LogUsage};
+use crate::invariants::consensus::node_ids_unique::NodeIdTracker;
 
 /// Handles to one running node process.
 struct RunningNode {

@@ -4,15 +4,15 @@
 
 use acd::State;
 use acd::command::{Command, Entry};
+use acd::conversation::transcript::{ItemKind, RequeueReason};
 use acd::event::Event;
-use acd::transcript::{ItemKind, RequeueReason};
 use prost::Message as _;
 use tickets::v1::Ticket;
 use types::ids::ConversationId;
 
 use crate::invariants::CheckResult;
-use crate::invariants::offers_private::{self, PrivateOffers};
 use crate::invariants::owners_kept::OwnerFacts;
+use crate::invariants::routing::offers_private::{self, PrivateOffers};
 
 /// The kind of a ticket's record.
 const TICKET_KIND: &str = "ticket";

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use acd::Cell;
+use acd::command::reply::CommandResult;
 use acd::command::{AgentStatus, Command, Entry, LogIn, Open};
-use acd::reply::CommandResult;
 use tickets::v1::{
     ActorKind, EntryKind, SlaState, SlaTarget, Ticket, TicketEntry, TicketSla, TicketStatus,
 };

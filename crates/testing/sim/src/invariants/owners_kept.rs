@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use tickets::v1::{EntryKind, TicketEntry};
 
 use super::CheckFailure;
-use super::offers_private::{PRIVATE_QUEUE, is_member};
 use super::requests_answered::{InboxSnapshot, Timeline};
+use super::routing::offers_private::{PRIVATE_QUEUE, is_member};
 
 /// The name of this invariant in violation reports.
 pub const RULE: &str = "an owner changes only by a person, a rule or the policy";

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::CheckResult;
-use super::local_reads::LocalReadFacts;
+use super::messages::local_reads::LocalReadFacts;
 
 /// What the record load and the workers of all nodes have observed.
 #[derive(Debug, Default)]

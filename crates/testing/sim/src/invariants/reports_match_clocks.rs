@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use tickets::v1::SlaState;
-use time_units::DAY_MS;
+use types::time_units::DAY_MS;
 
 use super::CheckFailure;
 use super::requests_answered::{InboxSnapshot, Timeline};

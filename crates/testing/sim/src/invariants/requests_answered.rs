@@ -8,9 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use acd::conversation::transcript::{Author, ItemKind};
 use acd::event::Event;
-use acd::transcript::{Author, ItemKind};
-use service_kit::Address;
+use kit::Address;
 use tickets::v1::{
     ActorKind, EntryKind, ReplyState, SlaTarget, Ticket, TicketChannel, TicketEntry, TicketStatus,
 };
@@ -18,7 +18,7 @@ use types::ids::ConversationId;
 
 use super::owners_kept::OwnerFacts;
 use super::reports_match_clocks::ClockReport;
-use super::waiting_noticed::Placement;
+use super::routing::waiting_noticed::Placement;
 use super::{CheckFailure, CheckResult};
 
 /// The name of the rule about timelines in violation reports.

@@ -1,6 +1,6 @@
 //! Tests of `requests_answered` on made-up snapshots.
 
-use service_kit::Address;
+use kit::Address;
 use tickets::v1::{
     ActorKind, EntryKind, FieldChange, ReplyDelivery, ReplyState, Ticket, TicketChannel,
     TicketEntry, TicketStatus,

@@ -20,8 +20,8 @@ use tokio::time::sleep;
 use super::customers::error_value;
 use super::{ClientCtx, PendingCall, QUEUES, outcome_of, readers};
 use crate::checker::history::Outcome;
-use crate::invariants::idempotent_requests;
-use crate::invariants::stale_actions_fenced::{self, ActionOutcome};
+use crate::invariants::messages::idempotent_requests;
+use crate::invariants::routing::stale_actions_fenced::{self, ActionOutcome};
 
 /// Maximum time that an agent stays offline, in milliseconds. This is three times the heartbeat
 /// timeout after which an agent stops receiving offers.

@@ -11,7 +11,7 @@ use client::CallError;
 use client::api::{ListConversationsRequest, Role};
 use futures::future::try_join;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use reporting::v1::{DrillDownReportRequest, ReportQuery, RunReportRequest};
+use reports::reporting::v1::{DrillDownReportRequest, ReportQuery, RunReportRequest};
 use tickets::v1::{GetTicketRequest, TicketFilter};
 use tokio::time::sleep;
 
@@ -23,7 +23,7 @@ use crate::invariants::reports_match_clocks::{self, ClockReport, Figure, PERIOD,
 use crate::invariants::requests_answered::{
     self, InboxSnapshot, REQUEST_RULE, TicketCoverage, Timeline,
 };
-use crate::invariants::waiting_noticed::{self, Placement};
+use crate::invariants::routing::waiting_noticed::{self, Placement};
 use crate::invariants::{CheckFailure, CheckResult, owners_kept};
 
 /// Time limit for the inbox to settle, in microseconds. When the last fault ends, the cluster's time
@@ -245,7 +245,7 @@ async fn read_conversations(ctx: &ClientCtx) -> Result<BTreeSet<String>, Unreada
         let page = staff::call(ctx, &ctx.client, request.clone()).await?;
         require_complete(page.missing_cells.is_empty())?;
         for found in page.conversations {
-            if !found.synthetic && !service_kit::has_ended(found.state()) {
+            if !found.synthetic && !kit::has_ended(found.state()) {
                 ids.insert(found.conversation_id);
             }
         }

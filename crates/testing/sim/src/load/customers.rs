@@ -9,16 +9,16 @@ use client::api::{
     SendResponse,
 };
 use client::{CallError, CallErrorKind, ConversationWriter, UnsentMessage};
+use demo::scripted::ScriptedCustomer;
 use futures::future::{join, ready};
-use scripted::ScriptedCustomer;
 use serde_json::{Value, json};
 
 use super::{ClientCtx, outcome_of, readers, single_attempt};
 use crate::checker::history::Outcome;
-use crate::invariants::customer_attributes::Attributes;
-use crate::invariants::idempotent_requests;
+use crate::invariants::messages::customer_attributes::Attributes;
+use crate::invariants::messages::idempotent_requests;
 use crate::invariants::requests_answered::is_indirect;
-use crate::invariants::waiting_served::CustomerWait;
+use crate::invariants::routing::waiting_served::CustomerWait;
 
 /// Maximum number of send actions in one conversation of a simulated customer.
 const MESSAGES_MAX: u64 = 8;

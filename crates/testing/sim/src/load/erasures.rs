@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use customers::v1::{CreateCustomerRequest, EraseCustomerRequest, GetCustomerRequest, Identity};
+use kit::{DAY_MS, ServiceContext};
 use proto_api::v1::Refusal;
-use service_kit::{DAY_MS, ServiceContext};
 use tokio::time::sleep;
 
 use crate::checker::{Checker, ViolationReport};

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
+use admin::retention::v1::StartPurgeRequest;
 use bytes::Bytes;
+use kit::{Entity, Purges, ServiceContext, Transaction};
 use proto_api::v1::Refusal;
-use retention::v1::StartPurgeRequest;
-use service_kit::{Entity, Purges, ServiceContext, Transaction};
 use tokio::time::sleep;
 
 use crate::cluster::FIRST_CELL;
@@ -36,7 +36,7 @@ impl Entity for OldRecord {
     }
 }
 
-service_kit::record_kind!(OldRecord);
+kit::record_kind!(OldRecord);
 
 /// Fills the first cell with old records, and then starts a purge.
 pub async fn store_old_records(context: ServiceContext) {

@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 use super::customers::messages;
 use super::{ClientCtx, ClientProfile, WorkloadState};
 use crate::checker::history::Outcome;
-use crate::invariants::customer_attributes::Attributes;
+use crate::invariants::messages::customer_attributes::Attributes;
+use crate::invariants::messages::{acknowledged_present, no_duplicates, stream_contiguous};
 use crate::invariants::requests_answered::is_indirect;
-use crate::invariants::{acknowledged_present, no_duplicates, stream_contiguous};
 
 /// Call timeout of a reader that is pinned to one node. It is shorter than the timeout that closes
 /// a connection.

@@ -5,11 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit::{Entity, FeedEvent, Runner, Scan, ServiceContext, Snapshot, Store, Transaction, Worker};
 use platform::Random;
 use proto_api::v1::Refusal;
-use service_kit::{
-    Entity, FeedEvent, Runner, Scan, ServiceContext, Snapshot, Store, Transaction, Worker,
-};
 use tokio::time::sleep;
 
 use crate::checker::{Checker, ViolationReport};
@@ -50,7 +48,7 @@ impl Entity for Expiring {
     }
 }
 
-service_kit::record_kind!(Expiring);
+kit::record_kind!(Expiring);
 
 /// A record whose name is unique in its group.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -73,7 +71,7 @@ impl Entity for Claim {
     }
 }
 
-service_kit::record_kind!(Claim);
+kit::record_kind!(Claim);
 
 /// The version of a [`Revised`] record that has been deleted.
 const DELETED: u32 = u32::MAX;
@@ -99,7 +97,7 @@ impl Entity for Revised {
     }
 }
 
-service_kit::record_kind!(Revised);
+kit::record_kind!(Revised);
 
 /// A worker that reports every event to the checker.
 struct FeedReader(Checker);

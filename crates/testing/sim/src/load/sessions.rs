@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use kit::{Entity, ServiceContext, Store, Transaction};
 use platform::Random;
 use ports::{CONTROL_GROUP, Scope};
 use proto_api::session::Positions;
 use proto_api::v1::Refusal;
-use service_kit::{Entity, ServiceContext, Store, Transaction};
 use tokio::time::sleep;
 
 use super::records::report;
@@ -38,7 +38,7 @@ impl Entity for Counter {
     }
 }
 
-service_kit::record_kind!(Counter);
+kit::record_kind!(Counter);
 
 struct Load {
     store: Store,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::api::GetStatusRequest;
 use futures::future::join_all;
-use service_kit::{Entity, ServiceContext, Store, Transaction};
+use kit::{Entity, ServiceContext, Store, Transaction};
 use tokio::time::sleep;
 
 use super::ClientCtx;
@@ -29,7 +29,7 @@ impl Entity for Probe {
     }
 }
 
-service_kit::record_kind!(Probe);
+kit::record_kind!(Probe);
 
 /// Makes a node write during every trial, until it stops.
 pub fn start(context: &ServiceContext, checker: &Checker) {

@@ -12,9 +12,9 @@ use auth::v1::{AddUserRequest, SignInRequest};
 use channels::v1::{ListSuspendedMessagesRequest, ReleaseSuspendedMessageRequest};
 use client::api::{ErrorReason, Role};
 use client::{AgentLogin, CallError, CallErrorKind, Client};
+use kit::Address;
 use proto_api::rpc::Rpc;
 use serde_json::Value;
-use service_kit::Address;
 use tickets::v1::{
     BulkUpdateTicketsRequest, CancelReplyRequest, GetTicketRequest, ListTicketsRequest,
     MergeTicketsRequest, PickTicketRequest, ReplyToTicketRequest, Ticket, TicketChanges,
@@ -27,7 +27,7 @@ use super::agents::LoginCall;
 use super::inbox::{rest, text_of};
 use super::routing_config::MAIL_QUEUE;
 use super::{ClientCtx, neglected, triage};
-use crate::invariants::offers_private;
+use crate::invariants::routing::offers_private;
 use crate::params::CLOCK_OFFSET_MS_MAX;
 use crate::world::BEGIN_MS;
 

@@ -15,7 +15,7 @@ use super::routing_config::{QUEUES, RoutingParams};
 use super::{ClientCtx, agent_name, config_changes, readers};
 use crate::checker::groups::AppliedIndexes;
 use crate::checker::history::Outcome;
-use crate::invariants::stats_match_state::CellStats;
+use crate::invariants::routing::stats_match_state::CellStats;
 
 /// Number of random pauses, each averaging a client's time between actions, that a supervisor waits
 /// between two interventions.

@@ -11,9 +11,9 @@ use super::ClientCtx;
 use super::inbox::rest;
 use super::routing_config::{MAIL_QUEUE, QUEUES};
 use super::staff::{self, User};
-use crate::invariants::offers_private::PRIVATE_QUEUE;
 use crate::invariants::owners_kept::ABSENTEE;
-use crate::invariants::waiting_noticed::LEAD;
+use crate::invariants::routing::offers_private::PRIVATE_QUEUE;
+use crate::invariants::routing::waiting_noticed::LEAD;
 
 /// A rule moves a ticket to the private queue if its customer writes this word.
 const PRIVATE_TOPIC: &str = "complaint";

@@ -207,7 +207,7 @@ fn embedded(apache: &str) -> Result<[Component; 3]> {
         license_texts: vec![apache.to_owned()],
         ..Component::default()
     };
-    // The source of `crates/base/text/src/simplified.txt`.
+    // The source of `crates/base/types/src/simplified.txt`.
     let character_table = Component {
         name: "OpenCC character table".to_owned(),
         purl: "pkg:github/byvoid/opencc".to_owned(),
@@ -215,7 +215,7 @@ fn embedded(apache: &str) -> Result<[Component; 3]> {
         license_texts: vec![apache.to_owned()],
         ..Component::default()
     };
-    // The source of `crates/services/administration/auth/src/common_passwords.txt`.
+    // The source of `crates/services/auth/src/password/common_passwords.txt`.
     let holders = ["2012-2016 Dan Wheeler and Dropbox, Inc."];
     let password_list = Component {
         name: "zxcvbn password list".to_owned(),

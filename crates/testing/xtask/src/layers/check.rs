@@ -5,8 +5,7 @@
 
 use super::graph::{DependencyKind, Graph, Package};
 use super::{
-    ALLOWED_IMPORTS, CONFINED_PACKAGES, FORBIDDEN_DEPS, GROUPS, PURE, SERVICE_KIT,
-    SERVICE_LIBRARIES, Sections, TESTKITS,
+    ALLOWED_IMPORTS, CONFINED_PACKAGES, FORBIDDEN_DEPS, GROUPS, PURE, SERVICES, Sections, TESTKITS,
 };
 use crate::finding::Finding;
 
@@ -15,6 +14,7 @@ pub fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for package in graph.members() {
         check_order(graph, package, &mut findings);
+        check_service_order(graph, package, &mut findings);
         check_allowed_imports(graph, package, &mut findings);
         check_forbidden_deps(graph, package, &mut findings);
         check_confined_packages(graph, package, &mut findings);
@@ -52,14 +52,28 @@ fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
             );
             add(findings, package, "layer-order", text);
         }
-        if package.is_in(&["services/"]) && to.is_in(&["services/"]) && !to.is_in(SERVICE_LIBRARIES)
-        {
-            let text = format!(
-                "`{name}` depends on the service `{}`: use events or a trait in `{SERVICE_KIT}`",
-                to.name
-            );
-            add(findings, package, "service-dependency", text);
-        }
+    }
+}
+
+fn check_service_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
+    if !package.is_in(&["services/"]) {
+        return;
+    }
+    let name = &package.name;
+    let Some(own_index) = SERVICES.iter().position(|service| service == name) else {
+        let text = format!("add `{name}` to SERVICES in crates/testing/xtask/src/layers.rs");
+        add(findings, package, "unknown-service", text);
+        return;
+    };
+
+    let later = &SERVICES[own_index + 1..];
+    for (to, _) in graph.direct(package).filter(|(to, _)| to.is_in(later)) {
+        let text = format!(
+            "`{name}` depends on the later service `{0}`: declare a trait that `{0}` implements, \
+             or emit an event",
+            to.name
+        );
+        add(findings, package, "service-order", text);
     }
 }
 

@@ -29,12 +29,8 @@ const IMPURE: &[&str] = &[
 const IMPURE_IN_CODEC: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
 /// The source of the replicated state machines and their libraries, in which all of [`IMPURE`] is forbidden.
-pub const STATE_MACHINES: &[&str] = &[
-    "crates/base/text/src/suggest.rs",
-    "crates/model/acd/src/",
-    "crates/model/topology/src/",
-    "crates/model/types/src/",
-];
+pub const STATE_MACHINES: &[&str] =
+    &["crates/model/acd/src/", "crates/model/topology/src/", "crates/base/types/src/"];
 /// The source of the `codec` crate.
 pub const CODEC: &str = "crates/model/codec/src/";
 /// The source of the `platform` crate.
@@ -42,12 +38,12 @@ pub const PLATFORM: &str = "crates/base/platform/src/";
 /// Crates that may refer to a simulation: test tools, `whatif`, which simulates a workload, and the
 /// simulated channels of the demo, whose API is one of the public schemas.
 pub const SIMULATION_AWARE: &[&str] = &[
-    "crates/apps/cli/src/local/demo",
-    "crates/apps/cli/src/whatif.rs",
-    "crates/apps/public-schemas/",
+    "crates/apps/demo/",
+    "crates/apps/cli/src/routing/whatif.rs",
+    "crates/apps/server/",
     "crates/base/mutants/",
-    "crates/routing/whatif/",
-    "crates/services/channels/channel-simulator/",
+    "crates/engine/whatif/",
+    "crates/services/channel-simulator/",
     "crates/testing/",
 ];
 /// The substring that marks an identifier as referring to the simulation.
@@ -135,7 +131,7 @@ fn is_thread_sleep(tokens: &[Token], at: usize) -> bool {
 }
 
 /// The only production file that answers with a redirect.
-const REDIRECT_FILE: &str = "crates/services/service-kit/src/redirect.rs";
+const REDIRECT_FILE: &str = "crates/services/kit/src/rpc/redirect.rs";
 const REDIRECT_STATUSES: &[&str] =
     &["MOVED_PERMANENTLY", "FOUND", "SEE_OTHER", "TEMPORARY_REDIRECT", "PERMANENT_REDIRECT"];
 
@@ -146,7 +142,7 @@ fn redirects(file: &TextFile, code: &RustCode, found: &mut Found) {
     }
     for &status in REDIRECT_STATUSES {
         for line in code.find_sequence(&["StatusCode", ":", ":", status]) {
-            let text = "this redirect's address is not checked: use `service_kit::Redirect`";
+            let text = "this redirect's address is not checked: use `kit::Redirect`";
             found.push((line, "redirect", text.to_owned()));
         }
     }
@@ -345,7 +341,7 @@ mod tests {
                 assert_eq!(found, [(2, "purity")], "{word} in {source}");
             }
             assert_eq!(
-                found_in_code("crates/consensus/storage/src/a.rs", &code),
+                found_in_code("crates/engine/storage/src/a.rs", &code),
                 [],
                 "{word} elsewhere"
             );
@@ -376,7 +372,7 @@ mod tests {
                     impl Task {\n fn is_over(&self) -> bool { true }\n}\n";
         let found = found_in_code("crates/base/platform/src/a.rs", code);
         assert_eq!(found, [(4, "simulation-detection")]);
-        assert_eq!(found_in_code("crates/consensus/storage/src/a.rs", code), []);
+        assert_eq!(found_in_code("crates/engine/storage/src/a.rs", code), []);
     }
 
     #[test]
@@ -387,12 +383,12 @@ mod tests {
             "#[cfg(feature = \"simulated\")]\nfn a() {}\n",
             "fn a() -> bool { cfg!(feature = \"sim\") }\n",
         ] {
-            let found = found_in_code("crates/consensus/storage/src/a.rs", code);
+            let found = found_in_code("crates/engine/storage/src/a.rs", code);
             assert_eq!(found, [(2, "simulation-detection")], "{code}");
             assert_eq!(found_in_code("crates/testing/sim/src/a.rs", code), [], "{code}");
         }
         let prose = "/// As in the simulation.\nfn a() -> &'static str { \"simulated\" }\n";
-        assert_eq!(found_in_code("crates/consensus/storage/src/a.rs", prose), []);
+        assert_eq!(found_in_code("crates/engine/storage/src/a.rs", prose), []);
     }
 
     #[test]

@@ -13,11 +13,11 @@ use crate::tree::TextFile;
 /// Crates whose code never runs inside a node.
 pub const NON_NODE_CRATES: &[&str] = &[
     "crates/apps/cli/",
-    "crates/apps/cli-core/",
     "crates/apps/cli-services/",
+    "crates/apps/demo/",
     "crates/base/mutants/",
     "crates/protocol/proto-build/",
-    "crates/routing/whatif/",
+    "crates/engine/whatif/",
     "crates/testing/",
 ];
 /// The real implementations of the injected interfaces, which may access the operating system.
@@ -25,9 +25,9 @@ pub const REAL_IMPLEMENTATIONS: &[&str] = &[
     "crates/protocol/client/src/deps.rs",
     "crates/base/platform/src/real.rs",
     "crates/base/platform/src/real/",
-    "crates/consensus/storage/src/archive/sled_index.rs",
-    "crates/services/channels/hotline/src/server.rs",
-    "crates/services/help-desk/search/src/directory.rs",
+    "crates/engine/storage/src/archive/index/sled_index.rs",
+    "crates/services/voice/src/hotline/server.rs",
+    "crates/services/tickets/src/search/directory.rs",
 ];
 /// A file that may keep process-wide state, because only tests enable it.
 pub const TEST_ONLY_GLOBALS: &str = "crates/model/acd/src/defects.rs";

@@ -8,7 +8,7 @@ use proto_api::v1::*;
 use tonic::metadata::MetadataMap;
 
 use super::super::Edge;
-use super::super::agent_stream::AgentStreamKind;
+use super::super::agent::stream::AgentStreamKind;
 use super::super::customer_stream::CustomerStreamKind;
 use super::super::fake::{FakeDeps, client, edge};
 use super::super::stream::{self, StreamKind as _};
@@ -246,7 +246,9 @@ async fn refused_read_is_recorded_only_if_it_is_forbidden() {
     let read = GetQueueRequest { queue: "sales".into() };
     audit(&edge, key(), &read, Err(message_malformed())).await.unwrap();
     assert!(take_recorded(&fake).is_empty());
-    audit(&edge, key(), &read, Err(requests::errors::permission_denied("no"))).await.unwrap();
+    audit(&edge, key(), &read, Err(ports::requests::errors::permission_denied("no")))
+        .await
+        .unwrap();
     assert_eq!(take_recorded(&fake), ["key:crm GetQueue sales"]);
 }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use futures::StreamExt;
-use platform::mailbox;
+use platform::tasks::mailbox;
 use ports::StreamRequest;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;

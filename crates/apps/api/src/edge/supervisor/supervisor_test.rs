@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cell_handlers::CellLocator;
-use engine_requests::acd_refusal;
+use cell::handlers::CellLocator;
+use cell::requests::acd_refusal;
+use ports::requests::errors::{not_leader, outcome_unknown};
 use proto_api::rpc::encode;
-use requests::errors::{not_leader, outcome_unknown};
 use tonic::{Request, Status};
 use tonic_types::StatusExt;
 
@@ -86,7 +86,7 @@ fn service(answers: impl IntoIterator<Item = ports::CallResult>) -> (Edge, Arc<F
 }
 
 fn paused_already() -> Refusal {
-    acd_refusal(&::acd::refusal::Refusal::QueueAlreadyPaused {
+    acd_refusal(&acd::command::refusal::Refusal::QueueAlreadyPaused {
         queue: ::types::ids::QueueId::new("sales").expect("valid name"),
         by: ::types::ids::StaffId::new("mia").expect("valid name"),
         reason: "maintenance".into(),
@@ -189,7 +189,8 @@ async fn get_queue_reports_missing_cells() {
 
 #[tokio::test]
 async fn resume_succeeds_when_only_some_cells_know_a_removed_queue() {
-    let unknown = || Err(requests::errors::refusal(ErrorReason::QueueNotFound, "no such queue"));
+    let unknown =
+        || Err(ports::requests::errors::refusal(ErrorReason::QueueNotFound, "no such queue"));
     let resumed = Ok(encode(&ResumeQueueResponse::default()));
     let (edge, _fake) = service([unknown(), resumed, unknown()].into_iter().chain(queue_reads()));
     let request = ResumeQueueRequest {

@@ -8,18 +8,18 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use config::{AnonymousConfig, RateLimitConfig};
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use platform::MemoryBudget;
+use platform::config::{AnonymousConfig, RateLimitConfig};
 use ports::Caller;
+use ports::requests::budget::{Budget, CustomerBudget, DAY, RefusalLog};
+use ports::requests::errors::status;
+use ports::requests::limits::STREAMS_MAX;
+use ports::requests::metrics::RpcMetrics;
+use ports::requests::network::network_of;
+use ports::requests::slots::{Slot, Slots};
 use proto_api::v1::{Refusal, Role};
-use requests::budget::{Budget, CustomerBudget, DAY, RefusalLog};
-use requests::errors::status;
-use requests::limits::STREAMS_MAX;
-use requests::metrics::RpcMetrics;
-use requests::network::network_of;
-use requests::slots::{Slot, Slots};
 use tonic::Status;
 use tonic::codegen::http::Request;
 use tonic::service::AxumBody;

@@ -7,9 +7,9 @@ use futures::{StreamExt, stream};
 use http_body::Body as _;
 use listener::Health;
 use parking_lot::Mutex;
+use ports::requests::errors::refusal;
+use ports::requests::limits::REQUEST_BODY_WAIT;
 use proto_api::v1::ErrorReason;
-use requests::errors::refusal;
-use requests::limits::REQUEST_BODY_WAIT;
 use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 use tonic_types::StatusExt;
@@ -75,7 +75,7 @@ impl TestNode {
                 per_user: 3,
                 ..RateLimitConfig::default()
             },
-            anonymous: config::AnonymousConfig::default(),
+            anonymous: platform::config::AnonymousConfig::default(),
             trusted_proxies: Vec::new(),
             executor: Executor::new("test", tokio::runtime::Handle::current()),
         };

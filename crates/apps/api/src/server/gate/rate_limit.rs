@@ -9,17 +9,17 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::RateLimitConfig;
 use governor::clock::Clock;
 use governor::middleware::NoOpMiddleware;
 use governor::state::{InMemoryState, NotKeyed};
 use governor::{Quota, RateLimiter};
 use parking_lot::Mutex;
+use platform::config::RateLimitConfig;
 use ports::Caller;
+use ports::requests::errors::{RefusalExt, refusal};
+use ports::requests::metrics::RpcMetrics;
+use ports::requests::network::network_of;
 use proto_api::v1::{ErrorReason, Refusal, Role};
-use requests::errors::{RefusalExt, refusal};
-use requests::metrics::RpcMetrics;
-use requests::network::network_of;
 use tokio::time::Instant;
 
 /// A client that has been idle may send this many seconds' worth of requests at once.
@@ -227,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn long_polls_leave_the_address_limit_unused() {
-        let config = config::Config::default().rate_limit;
+        let config = platform::config::Config::default().rate_limit;
         let limits = RateLimits::new(&config, Arc::new(RpcMetrics::new([])));
         let caller = Caller { principal: None, address: Some([192, 0, 2, 1].into()) };
         assert!((0..1_000).all(|_| limits.charge_long_poll(&caller).is_ok()));

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use http_body::{Body, Frame};
-use requests::errors::{request_timeout, status};
-use requests::limits::REQUEST_BODY_WAIT;
+use ports::requests::errors::{request_timeout, status};
+use ports::requests::limits::REQUEST_BODY_WAIT;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tonic::Status;
 use tonic::service::AxumBody;
@@ -146,9 +146,9 @@ impl Body for ThrottledBody {
 
 #[cfg(test)]
 mod tests {
-    use config::RateLimitConfig;
+    use platform::config::RateLimitConfig;
     use ports::Caller;
-    use requests::metrics::RpcMetrics;
+    use ports::requests::metrics::RpcMetrics;
 
     use super::*;
 

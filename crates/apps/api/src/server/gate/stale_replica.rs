@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ports::Reauthorization;
+use ports::requests::errors::control_behind;
+use ports::requests::limits::UNARY_DEADLINE;
 use proto_api::rpc::{Rpc as _, RpcInfo};
 use proto_api::v1::{
     EndDrillRequest, GetStatusRequest, Principal, Refusal, ReloadConfigRequest, Role,
     SetLogLevelRequest, VerifyCellRequest,
 };
-use requests::errors::control_behind;
-use requests::limits::UNARY_DEADLINE;
 
 use super::{AccessControl, denial};
 

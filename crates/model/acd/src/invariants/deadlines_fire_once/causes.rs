@@ -3,12 +3,13 @@
 //!
 //! Every kind of timer is covered. `deadlines_fire_once` checks whether a timer was due.
 
+use types::ids::ConversationId;
+
 use super::super::timers::ArmedTimer;
 use crate::conversation::Phase;
-use crate::deadlines::Timer;
+use crate::conversation::transcript::HoldReason;
 use crate::event::{Event, Warning};
-use crate::transcript::HoldReason;
-use types::ids::ConversationId;
+use crate::state::deadlines::Timer;
 
 /// The effects of one entry on a conversation that are relevant to its timers.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use super::super::fixtures::*;
 use super::*;
 use crate::command::Tick;
+use crate::command::reply::Ticked;
 use crate::conversation::{Phase, Waiting};
-use crate::reply::Ticked;
 use crate::testing::*;
 
 fn violation(fixture: &EntryFixture) -> Option<InvariantKind> {

@@ -108,7 +108,7 @@ fn detects_different_state_with_same_hash() {
     assert_eq!(groups.check_full_state(0, 1, &same, 0), Ok(true));
     assert_eq!(groups.check_full_state(0, 1, &same, 5), Ok(false), "not comparable");
     let mut other = same.clone();
-    other.set_chain(acd::checkpoint::Digest([3; 16]));
+    other.set_chain(acd::state::checkpoint::Digest([3; 16]));
     let found = groups.check_full_state(0, 1, &other, 0).unwrap_err();
     assert_eq!(found.rule, "replica state matches log replay");
 }

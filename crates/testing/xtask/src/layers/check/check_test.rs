@@ -1,4 +1,4 @@
-//! Tests of the layer rules on small, hand-written dependency graphs.
+//! Tests of the layer rules on small dependency graphs.
 
 use super::*;
 
@@ -22,12 +22,12 @@ const VALID_WORKSPACE: &str = "
         protocol/grpc: proto-api, tonic, build tonic-prost-build
         protocol/client: proto-api, grpc, tonic, dev cli
         base/platform: tokio, rand
-        consensus/ports: platform, acd
-        consensus/storage: platform, sled
-        consensus/raft: ports, storage, openraft, tonic
-        routing/actors: ports, platform
+        engine/ports: platform
+        engine/storage: platform, sled
+        engine/raft: ports, storage, openraft, tonic
+        engine/cell: ports, platform
         apps/api: ports, grpc, tonic
-        apps/server: raft, storage, api, actors
+        apps/server: raft, storage, api, cell
         apps/cli: client, server
         testing/xtask: syn
     ";
@@ -41,7 +41,7 @@ fn valid_workspace_has_no_findings() {
 #[test]
 fn layer_order_applies_to_dev_and_build_dependencies() {
     for kind in ["", "dev ", "build "] {
-        let lines = format!("consensus/ports: {kind}router\nrouting/router:\n");
+        let lines = format!("engine/ports: {kind}kit\nservices/kit:\n");
         assert_eq!(found(&lines), one("ports", "layer-order"), "{kind}");
     }
     assert_eq!(found(VALID_WORKSPACE), one("client", "layer-order"));
@@ -59,9 +59,30 @@ fn crate_outside_the_groups_is_reported() {
 }
 
 #[test]
-fn services_share_only_the_service_kit() {
-    assert_eq!(found("services/a: service-kit\nservices/service-kit:\n"), []);
-    assert_eq!(found("services/x/a: b\nservices/y/b:\n"), one("a", "service-dependency"));
+fn service_depends_only_on_earlier_services() {
+    assert_eq!(
+        found(
+            "services/tickets: channels
+services/channels:
+"
+        ),
+        []
+    );
+    assert_eq!(
+        found(
+            "services/channels: tickets
+services/tickets:
+"
+        ),
+        one("channels", "service-order")
+    );
+    assert_eq!(
+        found(
+            "services/a: tokio
+"
+        ),
+        one("a", "unknown-service")
+    );
 }
 
 #[test]
@@ -95,11 +116,10 @@ fn message_crate_cannot_reach_network_stack_transitively() {
 }
 
 #[test]
-fn routing_and_services_cannot_reach_raft_or_storage() {
-    for path in ["routing/actors", "routing/router", "services/channels/channels", "apps/api"] {
+fn cell_and_services_cannot_reach_raft_or_storage() {
+    for path in ["engine/cell", "services/channels", "apps/api"] {
         for refused in ["raft", "storage"] {
-            let lines =
-                format!("consensus/ports: {refused}\nconsensus/{refused}:\n{path}: ports\n");
+            let lines = format!("engine/ports: {refused}\nengine/{refused}:\n{path}: ports\n");
             let expected = one(crate::tree::file_name(path), "forbidden-dependency");
             assert_eq!(found(&lines), expected, "{path} to {refused} through ports");
         }
@@ -110,8 +130,8 @@ fn routing_and_services_cannot_reach_raft_or_storage() {
 fn confined_package_is_reported_in_other_crates() {
     assert_eq!(found("apps/server: openraft\n"), one("server", "confined-package"));
     assert_eq!(found("apps/server: openraft-memstore\n"), one("server", "confined-package"));
-    assert_eq!(found("consensus/raft: dev sled\n"), one("raft", "confined-package"));
-    assert_eq!(found("routing/actors: tonic-types\n"), one("actors", "confined-package"));
+    assert_eq!(found("engine/raft: dev sled\n"), one("raft", "confined-package"));
+    assert_eq!(found("engine/storage: tonic-types\n"), one("storage", "confined-package"));
     assert_eq!(found("apps/server: rand\n"), one("server", "confined-package"));
     assert_eq!(found("apps/server: turmoil\n"), one("server", "confined-package"));
     assert_eq!(found("apps/server: anyhow\n"), one("server", "confined-package"));

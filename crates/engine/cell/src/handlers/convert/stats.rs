@@ -1,0 +1,439 @@
+//! Real-time statistics for queues, sites and cells, and the merging of results from several cells.
+//!
+//! All values are integers. The service level is reported under the queue's configured formula and
+//! under each of the six supported formulas. The underlying counters are maintained by the ACD.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use acd::command::{AgentStatus, LeaseState};
+use acd::service_level::service_level_bp;
+use acd::state::indexes::Gauges;
+use acd::state::queue_stats::Totals;
+use proto_api::v1::{
+    CellStats, QueueOverride, QueueStaffing, QueueView, RealtimeStats, ServiceLevel, SiteView,
+    WaitEstimate,
+};
+use types::ids::{LogIndex, QueueId, SiteId};
+use types::routing_config::ServiceLevelDefinition as Definition;
+
+use super::StateAt;
+use super::agents::merge_agents;
+use super::kpis::{KpiTotals, load, longer_wait, merge_kpis, sum_load};
+use super::priorities::priority_to_api;
+use super::recent::{merge_recent, recent};
+use crate::router::EwtSource;
+
+/// Returns the statistics of a queue, or `None` if it does not exist. `waits` supplies the service
+/// rate for wait estimates.
+pub(crate) fn queue_view(
+    state: StateAt<'_>,
+    waits: &dyn EwtSource,
+    name: &QueueId,
+) -> Option<QueueView> {
+    queue_stats(state, waits, state.queue_view(name, state.now())?)
+}
+
+fn queue_stats(
+    state: StateAt<'_>,
+    waits: &dyn EwtSource,
+    view: acd::state::views::QueueView,
+) -> Option<QueueView> {
+    let name = &view.queue;
+    let queue_config = &state.queue(name)?.config;
+    let gauges = view.gauges.values().fold(Gauges::default(), |sum, site| sum.plus(site));
+    let sum = |sites: &BTreeMap<SiteId, Totals>| {
+        let sites = sites.values();
+        sites.fold(Totals::default(), |sum, site| sum.plus(site))
+    };
+    let totals = sum(&view.totals);
+    let estimated_wait = next_wait(state, waits, &view);
+    Some(QueueView {
+        queue: name.to_string(),
+        paused: view.paused,
+        waiting: count(gauges.waiting),
+        waiting_asynchronous: count(gauges.waiting_asynchronous),
+        offered: count(gauges.offered),
+        active: count(gauges.active),
+        on_hold: count(gauges.on_hold),
+        wrap_up: count(gauges.wrap_up),
+        longest_wait_ms: view.longest_wait_ms,
+        agents_staffed: view.staffed,
+        agents_free: view.free,
+        opened: totals.entered,
+        accepted: totals.answered,
+        accepted_in_threshold: totals.answered_in,
+        abandoned: totals.abandoned,
+        abandoned_in_threshold: totals.abandoned_in,
+        abandoned_short: totals.abandoned_short,
+        closed: totals.handled,
+        left_message: totals.left_message,
+        asynchronous_opened: totals.asynchronous_entered,
+        asynchronous_closed: totals.asynchronous_handled,
+        accepted_in_time: Some(service_level(&totals, &queue_config.service_level)),
+        priority: priority_to_api(queue_config.priority).into(),
+        paused_by_config: view.paused_by_config,
+        supervisor_override: view.supervisor_override.map(|steered| QueueOverride {
+            paused: steered.paused,
+            age_ms: state.now().since_ms(steered.at),
+            wall_ms: steered.wall_ms,
+            supervisor: steered.by.to_string(),
+            reason: steered.reason.into(),
+        }),
+        staffing: Some(staffing(view.staffing)),
+        estimated_wait,
+        recent: Some(recent(&sum(&view.recent), &queue_config.service_level)),
+        offer_expiry_spike_ms: view.spike_since.map(|since| state.now().since_ms(since)),
+        // Filled in by the caller, which has a wall clock.
+        out_of_hours: false,
+        hours_change_wall_ms: 0,
+    })
+}
+
+/// Estimates the wait of the next customer to arrive. The wait is zero if the queue is empty and
+/// unpaused and an agent is available.
+fn next_wait(
+    state: StateAt<'_>,
+    waits: &dyn EwtSource,
+    view: &acd::state::views::QueueView,
+) -> Option<WaitEstimate> {
+    let waiting = view.gauges.values().map(|site| site.waiting).sum::<u64>();
+    if waiting == 0 && view.free > 0 && !view.paused {
+        return Some(WaitEstimate::default());
+    }
+    let pace = waits.rates(&state, state.now(), &view.queue).all?;
+    let ahead = waiting + waits.waiting_elsewhere(state.now(), &view.queue);
+    let next = pace.waits_by_position().nth(usize::try_from(ahead).ok()?)?;
+    Some(WaitEstimate { p50_ms: next.p50_ms(), p80_ms: next.p80_ms() })
+}
+
+fn staffing(staffing: acd::agent::staffing::QueueStaffing) -> QueueStaffing {
+    QueueStaffing {
+        ready: staffing.ready,
+        not_ready: staffing.not_ready,
+        not_responding: staffing.not_responding,
+        unreachable: staffing.unreachable,
+        off_shift: staffing.off_shift,
+        load: Some(load(staffing.occupancy)),
+    }
+}
+
+pub(super) fn service_level(
+    totals: &Totals,
+    objective: &types::routing_config::ServiceLevel,
+) -> ServiceLevel {
+    ServiceLevel {
+        threshold_ms: objective.threshold_ms,
+        definition: objective.definition.number(),
+        basis_points: service_level_bp(totals, objective.definition),
+        all_basis_points: all_service_levels(totals),
+        target_basis_points: objective.target_permille * 10,
+    }
+}
+
+/// Returns the service level under each supported formula, in order. Only its position identifies a
+/// value's formula, so the list is empty unless every formula has data.
+fn all_service_levels(totals: &Totals) -> Vec<u32> {
+    let shares = Definition::ALL.iter();
+    let shares = shares.map(|definition| service_level_bp(totals, *definition));
+    shares.collect::<Option<Vec<u32>>>().unwrap_or_default()
+}
+
+/// Returns the statistics of all queues, worst first: queues with waiting customers and no ready
+/// agent, then by longest wait relative to the service level threshold.
+pub(crate) fn queue_views_worst_first(state: StateAt<'_>, waits: &dyn EwtSource) -> Vec<QueueView> {
+    let mut views: Vec<QueueView> =
+        state.queue_views(state.now()).filter_map(|view| queue_stats(state, waits, view)).collect();
+    sort_worst_first(&mut views);
+    views
+}
+
+/// Merges queue statistics from several cells by queue name, and sorts the queues that most need
+/// attention first.
+pub fn merge_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> Vec<QueueView> {
+    let mut queues: BTreeMap<String, QueueView> = BTreeMap::new();
+    for view in cells.into_iter().flatten() {
+        match queues.entry(view.queue.clone()) {
+            Entry::Vacant(slot) => drop(slot.insert(view)),
+            Entry::Occupied(mut sum) => add_queue(sum.get_mut(), &view),
+        }
+    }
+    let mut views: Vec<QueueView> = queues.into_values().collect();
+    sort_worst_first(&mut views);
+    views
+}
+
+/// Recomputes a service level from totals merged across cells, using the same formula that each
+/// cell used.
+pub(super) fn recompute_service_level(level: &mut Option<ServiceLevel>, totals: &Totals) {
+    let Some(level) = level else {
+        return;
+    };
+    let definition = usize::try_from(level.definition).unwrap_or(0);
+    let definition = Definition::ALL.get(definition.wrapping_sub(1));
+    level.basis_points = definition.and_then(|definition| service_level_bp(totals, *definition));
+    level.all_basis_points = all_service_levels(totals);
+}
+
+/// Adds the staffing of the same queue from two cells. No agent is counted twice, because each is
+/// logged in to one cell.
+fn add_staffing(sum: &mut QueueView, more: &QueueView) {
+    let ours = sum.staffing.unwrap_or_default();
+    let theirs = more.staffing.unwrap_or_default();
+    sum.staffing = Some(QueueStaffing {
+        ready: ours.ready.saturating_add(theirs.ready),
+        not_ready: ours.not_ready.saturating_add(theirs.not_ready),
+        not_responding: ours.not_responding.saturating_add(theirs.not_responding),
+        unreachable: ours.unreachable.saturating_add(theirs.unreachable),
+        off_shift: ours.off_shift.saturating_add(theirs.off_shift),
+        load: sum_load(ours.load, theirs.load),
+    });
+}
+
+/// Adds another cell's statistics for the same queue to `sum`.
+fn add_queue(sum: &mut QueueView, more: &QueueView) {
+    add_staffing(sum, more);
+    for (ours, theirs) in [
+        (&mut sum.waiting, more.waiting),
+        (&mut sum.waiting_asynchronous, more.waiting_asynchronous),
+        (&mut sum.offered, more.offered),
+        (&mut sum.active, more.active),
+        (&mut sum.on_hold, more.on_hold),
+        (&mut sum.wrap_up, more.wrap_up),
+        (&mut sum.agents_staffed, more.agents_staffed),
+        (&mut sum.agents_free, more.agents_free),
+    ] {
+        *ours = ours.saturating_add(theirs);
+    }
+    for (ours, theirs) in [
+        (&mut sum.opened, more.opened),
+        (&mut sum.accepted, more.accepted),
+        (&mut sum.accepted_in_threshold, more.accepted_in_threshold),
+        (&mut sum.abandoned, more.abandoned),
+        (&mut sum.abandoned_in_threshold, more.abandoned_in_threshold),
+        (&mut sum.abandoned_short, more.abandoned_short),
+        (&mut sum.closed, more.closed),
+        (&mut sum.left_message, more.left_message),
+        (&mut sum.asynchronous_opened, more.asynchronous_opened),
+        (&mut sum.asynchronous_closed, more.asynchronous_closed),
+    ] {
+        *ours = ours.saturating_add(theirs);
+    }
+    sum.longest_wait_ms = sum.longest_wait_ms.max(more.longest_wait_ms);
+    if let Some(theirs) = &more.recent {
+        sum.recent = Some(match sum.recent.take() {
+            Some(ours) => merge_recent(ours, theirs),
+            None => theirs.clone(),
+        });
+    }
+    // An agent who is free at any site takes the next customer.
+    sum.estimated_wait = if sum.waiting == 0 && sum.agents_free > 0 && !sum.paused {
+        Some(WaitEstimate::default())
+    } else {
+        longer_wait(sum.estimated_wait, more.estimated_wait)
+    };
+    sum.offer_expiry_spike_ms = sum.offer_expiry_spike_ms.max(more.offer_expiry_spike_ms);
+    // One cell may not have applied a pause or resume yet, so the most recent override wins.
+    let last = |view: &QueueView| view.supervisor_override.as_ref().map(|steered| steered.wall_ms);
+    if last(more) > last(sum) {
+        sum.supervisor_override.clone_from(&more.supervisor_override);
+        sum.paused = more.paused;
+    }
+    let totals = Totals {
+        answered: sum.accepted,
+        answered_in: sum.accepted_in_threshold,
+        abandoned: sum.abandoned,
+        abandoned_in: sum.abandoned_in_threshold,
+        abandoned_short: sum.abandoned_short,
+        left_message: sum.left_message,
+        ..Totals::default()
+    };
+    recompute_service_level(&mut sum.accepted_in_time, &totals);
+}
+
+/// Merges real-time statistics from several cells. The caller fills in `endpoints`, the node
+/// addresses that clients can connect to.
+pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
+    let agents = cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.agents));
+    let agents = merge_agents(agents);
+    if cells.len() == 1 {
+        let only = cells.pop().unwrap_or_default();
+        return RealtimeStats { agents, ..only };
+    }
+    let sites = merge_sites(cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.sites)));
+    let mut alone: Vec<CellStats> =
+        cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.cells)).collect();
+    alone.sort_by(|one, other| one.cell.cmp(&other.cell));
+    RealtimeStats {
+        missing_cells: cells.iter().flat_map(|cell| cell.missing_cells.clone()).collect(),
+        applied_index: cells.iter().map(|cell| cell.applied_index).sum(),
+        sites,
+        cells: alone,
+        agents,
+        queues: merge_queues(cells.into_iter().map(|cell| cell.queues)),
+        ..RealtimeStats::default()
+    }
+}
+
+/// Adds up the views that name the same site, and sorts them by name.
+pub fn merge_sites(views: impl IntoIterator<Item = SiteView>) -> Vec<SiteView> {
+    let mut sites: BTreeMap<String, SiteView> = BTreeMap::new();
+    for view in views {
+        let site = sites.entry(view.site.clone()).or_default();
+        site.site = view.site;
+        site.agents += view.agents;
+        site.agents_ready += view.agents_ready;
+        site.agents_suspect += view.agents_suspect;
+        site.conversations += view.conversations;
+        site.waiting += view.waiting;
+        site.waiting_asynchronous += view.waiting_asynchronous;
+        if let Some(figures) = view.kpis {
+            site.kpis = Some(merge_kpis(site.kpis.take(), figures));
+        }
+    }
+    sites.into_values().collect()
+}
+
+fn sort_worst_first(views: &mut [QueueView]) {
+    // Queues with waiting customers and no ready agent come first. Then sort by the longest wait
+    // relative to the service level threshold, by queue length, and finally by name.
+    views.sort_by_cached_key(|view| {
+        let threshold_ms =
+            view.accepted_in_time.as_ref().map_or(1, |level| level.threshold_ms.max(1));
+        let overdue = view.longest_wait_ms.saturating_mul(1_000) / threshold_ms;
+        let alone = view.waiting > 0 && view.staffing.is_none_or(|staffing| staffing.ready == 0);
+        let order = (Reverse(alone), Reverse(overdue), Reverse(view.waiting));
+        (order, view.queue.clone())
+    });
+}
+
+/// Returns the real-time statistics of a cell. The edge fills in `endpoints`, the node addresses
+/// that clients can connect to.
+pub(crate) fn realtime_stats(
+    state: StateAt<'_>,
+    waits: &dyn EwtSource,
+    cell_name: &str,
+    applied: LogIndex,
+) -> RealtimeStats {
+    let queues = queue_views_worst_first(state, waits);
+    let sites = site_totals(state, &queues);
+    let whole = sites.values().fold(KpiTotals::default(), |sum, (_, site)| sum.plus(site));
+    let cell = CellStats {
+        cell: cell_name.to_owned(),
+        applied_index: applied.0,
+        at_ms: state.now().0,
+        waiting: sites.values().map(|(view, _)| view.waiting).sum(),
+        kpis: Some(whole.to_kpis()),
+    };
+    let sites = sites.into_iter().map(|(site, (view, sums))| SiteView {
+        site: site.to_string(),
+        kpis: Some(sums.to_kpis()),
+        ..view
+    });
+    RealtimeStats {
+        cell: cell_name.to_owned(),
+        applied_index: applied.0,
+        at_ms: state.now().0,
+        queues,
+        sites: sites.collect(),
+        cells: vec![cell],
+        ..RealtimeStats::default()
+    }
+}
+
+/// Returns the cell's per-site totals, covering the site's customers in all queues and its agents.
+fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (SiteView, KpiTotals)> {
+    let next_waits =
+        views.iter().filter_map(|view| Some((view.queue.as_str(), view.estimated_wait?)));
+    let next_waits: BTreeMap<&str, WaitEstimate> = next_waits.collect();
+    let mut sites: BTreeMap<SiteId, (SiteView, KpiTotals)> = BTreeMap::new();
+    let known = state.routing_config().into_iter().flat_map(|config| config.sites.keys());
+    for site in known {
+        sites.entry(site.clone()).or_default();
+    }
+    for agent in state.agents().filter(|agent| agent.session.is_some()) {
+        let (view, sums) = sites.entry(agent.profile.site.clone()).or_default();
+        view.agents += 1;
+        let is_alive = agent.lease == LeaseState::Alive;
+        view.agents_ready += u32::from(is_alive && agent.status == AgentStatus::Ready);
+        view.agents_suspect += u32::from(!is_alive);
+        sums.occupancy = sums.occupancy.plus(state.occupancy(agent));
+    }
+    // Conversations and totals keep the ID that their site had when they began.
+    let current = |site: &SiteId| {
+        let renamed = state.routing_config().and_then(|config| config.former_sites.get(site));
+        renamed.unwrap_or(site).clone()
+    };
+    for queue in state.queues() {
+        let next_wait = next_waits.get(queue.name.as_str()).copied();
+        for (site, gauges) in state.gauges(&queue.name) {
+            let (view, _) = sites.entry(current(site)).or_default();
+            let open =
+                gauges.with_bot + gauges.waiting + gauges.offered + gauges.active + gauges.on_hold;
+            view.conversations +=
+                count(open + gauges.waiting_asynchronous + gauges.wrap_up + gauges.quarantined);
+        }
+        for (site, gauges) in state.waiting_by_site(&queue.name) {
+            let (view, _) = sites.entry(current(&site)).or_default();
+            view.waiting += count(gauges.waiting);
+            view.waiting_asynchronous += count(gauges.waiting_asynchronous);
+        }
+        for (site, since) in state.oldest_waiting_by_site(&queue.name) {
+            let (_, sums) = sites.entry(current(&site)).or_default();
+            sums.longest_wait_ms = sums.longest_wait_ms.max(state.now().since_ms(since));
+            sums.next_wait = longer_wait(sums.next_wait, next_wait);
+        }
+        for (site, totals) in queue.recent(state.now()) {
+            let (_, sums) = sites.entry(current(&site)).or_default();
+            sums.recent = sums.recent.plus(&totals);
+            sums.next_wait = longer_wait(sums.next_wait, next_wait);
+        }
+    }
+    sites
+}
+
+fn count(of: u64) -> u32 {
+    u32::try_from(of).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_level_is_reported_under_all_six_definitions() {
+        let totals = Totals {
+            answered: 1_000,
+            answered_in: 860,
+            abandoned: 60,
+            abandoned_in: 20,
+            abandoned_short: 10,
+            ..Totals::default()
+        };
+        let level = service_level(&totals, &types::routing_config::ServiceLevel::default());
+        assert_eq!(level.all_basis_points, [8_302, 8_600, 8_113, 8_269, 8_208, 8_190]);
+        assert_eq!(
+            (level.definition, level.basis_points, level.target_basis_points),
+            (4, Some(8_269), 8_000)
+        );
+        assert_eq!(level.threshold_ms, 20_000);
+    }
+
+    #[test]
+    fn next_customer_does_not_wait_if_another_cell_has_a_free_agent() {
+        let wait = WaitEstimate { p50_ms: 60_000, p80_ms: 90_000 };
+        let busy = QueueView { estimated_wait: Some(wait), ..QueueView::default() };
+        let no_wait = Some(WaitEstimate::default());
+        let free = QueueView { agents_free: 1, estimated_wait: no_wait, ..QueueView::default() };
+        let merged = merge_queues([vec![busy.clone()], vec![free], vec![busy]]);
+        assert_eq!(merged[0].estimated_wait, no_wait);
+    }
+
+    #[test]
+    fn service_level_is_absent_without_data() {
+        let level =
+            service_level(&Totals::default(), &types::routing_config::ServiceLevel::default());
+        assert_eq!((level.basis_points, level.all_basis_points), (None, Vec::new()));
+    }
+}

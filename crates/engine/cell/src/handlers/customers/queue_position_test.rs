@@ -1,0 +1,199 @@
+//! Tests for the queue positions and wait estimates that customers receive.
+
+use acd::testing::TestAcd;
+use ports::requests::StatsDetail;
+use proto_api::v1::agent_session_request::Request as Action;
+use proto_api::v1::agent_session_response::Response as AgentResponse;
+use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
+use proto_api::v1::*;
+use types::ids::CellTime;
+
+use super::queue_position::{EXACT_POSITIONS_MAX, GivenEstimate, PositionUpdate, QueuePositions};
+use crate::handlers::convert::StateAt;
+use crate::handlers::test_cell::TestCell;
+use crate::handlers::test_clients::*;
+
+/// Starts a cell in which each agent has capacity for one conversation.
+async fn node() -> TestCell {
+    TestCell::start_with(|config| {
+        for agent in config.agents.values_mut() {
+            agent.capacity = 25;
+        }
+    })
+    .await
+}
+
+/// Returns the next queue position and wait estimate on a customer stream.
+async fn next_position(stream: &mut TestStream) -> (u32, Option<WaitEstimate>) {
+    let summary = until!(next_response(stream), CustomerResponse::Summary(summary) => summary);
+    (summary.position, summary.wait_estimate)
+}
+
+/// Accepts the agent's next offer and returns the conversation.
+async fn accept_next(ana: &mut TestAgent, request_id: &str) -> ConversationSummary {
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept(request_id, &offer);
+    let held = until!(ana.next(), AgentResponse::Conversation(held) => held);
+    held.conversation.expect("a summary")
+}
+
+/// Closes a conversation and finishes its wrap-up.
+fn end(agent: &TestAgent, work: &ConversationSummary) {
+    let (conversation_id, owner_epoch) = (work.conversation_id.clone(), work.owner_epoch);
+    agent.send_action(Action::Close(CloseConversationRequest {
+        request_id: "c1".into(),
+        conversation_id: conversation_id.clone(),
+        owner_epoch,
+        ..Default::default()
+    }));
+    agent.send_action(Action::FinishWrapUp(FinishWrapUpRequest {
+        request_id: "f1".into(),
+        conversation_id,
+        owner_epoch,
+        ..Default::default()
+    }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_receives_position_and_wait_as_queue_advances() {
+    let node = node().await;
+    open_conversation(&node, "o1", "li", "hello").await;
+    let wei = open_conversation(&node, "o2", "wei", "hello").await.conversation_id;
+    let bob = open_conversation(&node, "o3", "bob", "hello").await.conversation_id;
+    let mut wei = attach(&node, &wei, 0).await.expect("attached");
+    let mut bob = attach(&node, &bob, 0).await.expect("attached");
+    let CustomerResponse::Welcome(welcome) = next_response(&mut wei).await else {
+        panic!("not a welcome")
+    };
+    let summary = welcome.conversation.expect("a summary");
+    assert_eq!(summary.position, 2);
+    assert_eq!(summary.wait_estimate, None, "no agent serves the queue");
+
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let first = accept_next(&mut ana, "a1").await;
+    let (position, wait) = next_position(&mut wei).await;
+    let wait = wait.expect("an agent serves the queue");
+    assert_eq!(position, 1);
+    assert!(wait.p50_ms < wait.p80_ms, "{wait:?}");
+    let (position, behind) = next_position(&mut bob).await;
+    let behind = behind.expect("an agent serves the queue");
+    assert_eq!(position, 2);
+    assert!(behind.p50_ms > wait.p50_ms, "{behind:?} behind {wait:?}");
+
+    end(&ana, &first);
+    accept_next(&mut ana, "a2").await;
+    let (position, nearer) = next_position(&mut bob).await;
+    assert_eq!(position, 1);
+    let nearer = nearer.expect("an agent serves the queue");
+    assert!(nearer.p80_ms < behind.p80_ms, "{nearer:?} after {behind:?}");
+
+    until!(next_response(&mut wei), CustomerResponse::Summary(summary) if summary.state() == ConversationState::Active);
+    let quotes = node.leader.local_stats("main").ewt_accuracy();
+    assert_eq!((quotes.within_p80.get(), quotes.beyond_p80.get()), (1, 0));
+}
+
+fn range(p50_ms: u64, p80_ms: u64) -> WaitEstimate {
+    WaitEstimate { p50_ms, p80_ms }
+}
+
+#[test]
+fn estimate_increases_only_after_it_has_elapsed() {
+    let quote = GivenEstimate::new(CellTime(1_000), range(300, 500));
+    let slower = range(900, 1_500);
+    assert_eq!(quote.next(CellTime(1_500), slower), range(300, 500));
+    assert_eq!(quote.next(CellTime(1_501), slower), slower);
+    assert_eq!(quote.next(CellTime(1_100), range(200, 600)), range(200, 500));
+}
+
+#[test]
+fn position_update_requires_ten_percent_change() {
+    let update = |position, wait| PositionUpdate { position, wait };
+    let far = update(200, Some(range(100_000, 200_000)));
+    assert!(!far.is_stale(update(181, Some(range(90_000, 181_000)))));
+    assert!(far.is_stale(update(180, far.wait)));
+    assert!(far.is_stale(update(200, Some(range(90_000, 180_000)))));
+    assert!(far.is_stale(update(200, None)), "the estimate is no longer available");
+    assert!(update(3, None).is_stale(update(2, None)));
+    assert!(!update(3, None).is_stale(update(3, None)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnect_does_not_raise_estimate_and_supervisor_sees_the_same() {
+    let node = node().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let mut bo = TestAgent::log_in(&node, "bo", "d2").await;
+    open_conversation(&node, "o1", "li", "hello").await;
+    accept_next(&mut ana, "a1").await;
+    open_conversation(&node, "o2", "lu", "hello").await;
+    let work = accept_next(&mut bo, "b1").await;
+    let wei = open_conversation(&node, "o3", "wei", "hello").await.conversation_id;
+    let first = welcome_estimate(&node, &wei).await.expect("two agents serve the queue");
+
+    // One of the two agents goes to lunch, which doubles the expected wait.
+    bo.send_action(Action::SetNextStatus(SetNextStatusRequest {
+        request_id: "n1".into(),
+        status: Some(AgentStatus { ready: false, reason: "lunch".into() }),
+        ..Default::default()
+    }));
+    end(&bo, &work);
+    until!(bo.next(), AgentResponse::Removed(_));
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!(welcome_estimate(&node, &wei).await, Some(first));
+    let ask = GetConversationRequest { conversation_id: wei.clone() };
+    let Ok(shown) = node.call(ask).await else { panic!("not shown") };
+    assert_eq!(shown.conversation.unwrap().wait_estimate, Some(first));
+    let next = open_conversation(&node, "o4", "bob", "hello").await.conversation_id;
+    let next = welcome_estimate(&node, &next).await.expect("one agent serves the queue");
+    assert!(next.p50_ms > first.p50_ms * 3, "{next:?} behind {first:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn site_and_cell_report_the_longest_queue_wait() {
+    let node = node().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    open_conversation(&node, "o1", "li", "hello").await;
+    accept_next(&mut ana, "a1").await;
+    open_conversation(&node, "o2", "wei", "hello").await;
+    // A queue scan is cached for one second.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+
+    let stats = node.leader.local_stats("main").cell_stats(StatsDetail::Totals);
+    let estimate = stats.queues[0].estimated_wait;
+    assert!(estimate.is_some_and(|wait| wait.p80_ms > 0), "{estimate:?}");
+    let figures = [&stats.sites[0].kpis, &stats.cells[0].kpis];
+    let estimated_wait = figures.map(|figures| figures.as_ref()?.estimated_wait);
+    assert_eq!(estimated_wait, [estimate; 2]);
+}
+
+/// Opens a customer stream and returns the wait estimate from its welcome message.
+async fn welcome_estimate(node: &TestCell, id: &str) -> Option<WaitEstimate> {
+    let mut stream = attach(node, id, 0).await.expect("attached");
+    let CustomerResponse::Welcome(welcome) = next_response(&mut stream).await else {
+        panic!("not a welcome")
+    };
+    welcome.conversation.expect("a summary").wait_estimate
+}
+
+#[test]
+fn positions_behind_the_head_of_a_queue_come_from_the_last_scan() {
+    let mut acd = TestAcd::new();
+    let mut ids = Vec::from_iter((0..EXACT_POSITIONS_MAX + 2).map(|n| acd.open(&format!("c{n}"))));
+    let positions = QueuePositions::default();
+    let position = |acd: &TestAcd, id| {
+        let state = StateAt::at_last_entry(acd.state());
+        positions.summary(state, acd.conversation(id)).position as usize
+    };
+    let (second, last) = (ids[1], ids[ids.len() - 1]);
+    assert_eq!(position(&acd, last), ids.len());
+
+    acd.close_by(ids[0], acd::testing::supervisor()).unwrap();
+    assert_eq!(position(&acd, second), 1, "the head is exact");
+    assert_eq!(position(&acd, last), ids.len(), "not counted again yet");
+
+    ids[0] = acd.open("new");
+    assert_eq!(position(&acd, ids[0]), ids.len(), "an arrival is the last");
+
+    acd.wait_ms(1_000);
+    acd.open("later");
+    assert_eq!(position(&acd, last), ids.len() - 1);
+}

@@ -1,0 +1,131 @@
+//! Reads pages of transcripts, for customers and for staff.
+//!
+//! Reads are linearizable and fall back to the archive.
+
+use acd::conversation::Conversation;
+use ports::requests::access::customer_access::CustomerAccess;
+use ports::requests::errors::invalid_page_token;
+use ports::requests::methods::{Handlers, Target};
+use ports::requests::{limits, validate};
+use proto_api::v1::{
+    GetTranscriptRequest, GetTranscriptResponse, InternalNote, Refusal,
+    SupervisorServiceGetTranscriptRequest, SupervisorServiceGetTranscriptResponse, TranscriptItem,
+};
+use proto_internal::raft::v1::ForwardCall;
+use types::ids::Sequence;
+
+use super::stream::display_name;
+use crate::handlers::LeaderHandler;
+use crate::handlers::convert::{self, AuthorCache};
+use crate::requests::acd_refusal;
+
+/// Declares the transcript reads.
+pub(crate) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.routed::<GetTranscriptRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, call| Box::pin(leader.customer_transcript(request, call)),
+    );
+    handlers.routed::<SupervisorServiceGetTranscriptRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, call| Box::pin(leader.staff_transcript(request, call)),
+    );
+}
+
+/// The numbers of the item and of the note after which a page starts.
+#[derive(Clone, Copy)]
+struct Position {
+    sequence: u64,
+    note: u64,
+}
+
+impl Position {
+    /// Parses a page token. The first page starts after `sequence` and `note`.
+    fn of(token: &str, sequence: u64, note: u64) -> Result<Self, Refusal> {
+        if token.is_empty() {
+            return Ok(Self { sequence, note });
+        }
+        let position = token.split_once('.').and_then(|(sequence, note)| {
+            Some(Self { sequence: sequence.parse().ok()?, note: note.parse().ok()? })
+        });
+        position.ok_or_else(invalid_page_token)
+    }
+
+    fn after(self, items: &[TranscriptItem], notes: &[InternalNote]) -> Self {
+        Self {
+            sequence: items.last().map_or(self.sequence, |item| item.sequence),
+            note: notes.last().map_or(self.note, |note| note.number),
+        }
+    }
+
+    fn token_if(self, has_more: bool) -> String {
+        if has_more { format!("{}.{}", self.sequence, self.note) } else { String::new() }
+    }
+}
+
+impl LeaderHandler {
+    async fn customer_transcript(
+        &self,
+        request: &GetTranscriptRequest,
+        call: &ForwardCall,
+    ) -> Result<GetTranscriptResponse, Refusal> {
+        let access = CustomerAccess::of(call.principal.as_deref())?;
+        let id = validate::conversation(&request.conversation_id)?;
+        let found = self.find_for(access, id).await?;
+        let start = Position::of(&request.page_token, request.after_sequence, 0)?;
+        let items = self.page(&found, start.sequence, request.page_size)?;
+        let end = start.after(&items, &[]);
+        let has_more = end.sequence < found.last_sequence().0;
+        Ok(GetTranscriptResponse {
+            conversation: Some(convert::customer_summary(self.summary(&found))),
+            items: items.into_iter().map(convert::customer_item).collect(),
+            next_page_token: end.token_if(has_more),
+        })
+    }
+
+    async fn staff_transcript(
+        &self,
+        request: &SupervisorServiceGetTranscriptRequest,
+        call: &ForwardCall,
+    ) -> Result<SupervisorServiceGetTranscriptResponse, Refusal> {
+        let id = validate::conversation(&request.conversation_id)?;
+        let found = self.find(id).await?;
+        self.authorize_staff_read(call, &found).await?;
+        let start = Position::of(&request.page_token, request.after_sequence, request.after_note)?;
+        let items = self.page(&found, start.sequence, request.page_size)?;
+        let mut speakers = AuthorCache::for_conversation(&found);
+        let notes = convert::notes_within(&found, start.note, limits::NOTES_PAGE_BYTES);
+        let notes: Vec<InternalNote> = notes
+            .map(|note| {
+                convert::note(note, &mut speakers, |agent| display_name(&self.handle, agent))
+            })
+            .collect();
+        let end = start.after(&items, &notes);
+        let has_more = end.sequence < found.last_sequence().0
+            || (!notes.is_empty() && end.note < found.last_note());
+        Ok(SupervisorServiceGetTranscriptResponse {
+            conversation: Some(self.current_summary(&found)?),
+            items,
+            next_page_token: end.token_if(has_more),
+            notes,
+        })
+    }
+
+    /// Returns one page of the items after sequence number `after`.
+    fn page(
+        &self,
+        found: &Conversation,
+        after: u64,
+        page_size: u32,
+    ) -> Result<Vec<TranscriptItem>, Refusal> {
+        found.check_cursor(Sequence(after)).map_err(|refusal| acd_refusal(&refusal))?;
+        let mut speakers = AuthorCache::for_conversation(found);
+        let page = convert::items_within(found, after, limits::TRANSCRIPT_PAGE_BYTES);
+        let items: Vec<TranscriptItem> = page
+            .take(limits::TRANSCRIPT_PAGE.size(page_size))
+            .map(|item| {
+                convert::item(&item, &mut speakers, |agent| display_name(&self.handle, agent))
+            })
+            .collect();
+        Ok(items)
+    }
+}

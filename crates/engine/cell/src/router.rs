@@ -1,0 +1,51 @@
+//! Cross-cell routing: makes the cells serve their conversations as one queue would.
+//!
+//! - `step` is a deterministic state machine that decides what to send to other cells, and `start`
+//!   runs it on a cell's leader. It also manages queue overflow and agent shifts.
+//! - `placement` chooses the cells for each conversation, from the `reports` of the others.
+//! - `ewt` and `ewt_estimator` compute the estimated wait time of a queue.
+//! - `intake_rules` matches a customer's first message against the intake rules.
+//!
+//! The router is level-triggered and runs only on the cell's leader, so any lost message is sent
+//! again. `acd::cross_cell` defines the remote agent protocol, and the `forward` crate carries the
+//! messages.
+
+mod ewt;
+pub mod ewt_estimator;
+mod hours;
+pub mod intake_rules;
+mod limits;
+mod outbox;
+mod overflow;
+mod pacing;
+mod peers;
+mod placement;
+mod plans;
+mod ranking;
+mod reconcile;
+pub mod reports;
+mod run;
+mod shifts;
+pub mod step;
+
+#[cfg(test)]
+mod plans_test;
+#[cfg(test)]
+mod residency_test;
+#[cfg(test)]
+mod step_test;
+#[cfg(test)]
+mod unresponsive_cell_test;
+
+pub use hours::{parse_all_hours, parse_hours, roster};
+pub use outbox::OutboxCache;
+pub use plans::AgentPlans;
+pub use run::{CellDirectory, EwtSource, RouterDeps, start};
+
+/// Returns the validation errors in a routing configuration's hours, keywords, patterns and intent
+/// phrases. The other crates leave these checks to this one because they require parsing.
+pub fn validate_routing_config(
+    config: &types::routing_config::RoutingConfig,
+) -> Vec<topology::RoutingValidationError> {
+    [hours::validate(config), intake_rules::validate(config)].concat()
+}

@@ -1,0 +1,179 @@
+//! Invariant: a newer conversation can overtake an older one only by the difference between their
+//! boosts (head starts in the queue, in waiting time).
+//!
+//! Calls and other work are compared separately, because a waiting call keeps an agent from older
+//! chats. A call for a specific agent also goes before older calls.
+
+use types::ids::AgentId;
+
+use super::eligibility_cache::EligibilityCache;
+use crate::agent::Agent;
+use crate::conversation::Conversation;
+use crate::event::Event;
+use crate::invariants::InvariantKind;
+use crate::invariants::framework::{
+    AppliedEntry, CheckResult, Invariant, ViolationSubject, violated,
+};
+use crate::invariants::reference::{self, AgentWorkload};
+use crate::invariants::shadow::ShadowState;
+use crate::matching::routing_decisions::RoutingMethod;
+use crate::state::State;
+
+#[derive(Default)]
+pub(crate) struct OvertakesBounded;
+
+impl Invariant for OvertakesBounded {
+    fn on_event(
+        &mut self,
+        known: &ShadowState,
+        at: &AppliedEntry<'_>,
+        event: &Event,
+    ) -> CheckResult {
+        let Event::OfferMade(made) = event else {
+            return Ok(());
+        };
+        if made.decision.method == RoutingMethod::Named {
+            return Ok(());
+        }
+        let held = known.capacity_in_use(&made.agent);
+        match at.state.conversation(made.conversation) {
+            Some(winner)
+                if winner.is_call() && made.decision.method == RoutingMethod::Preferred =>
+            {
+                Ok(())
+            }
+            Some(winner) => check(known, at.state, winner, &made.agent, &held),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Checks that no conversation with an earlier queue position could have been offered to this
+/// agent.
+fn check(
+    known: &ShadowState,
+    state: &State,
+    winner: &Conversation,
+    name: &AgentId,
+    held: &AgentWorkload,
+) -> CheckResult {
+    let Some(agent) = state.agents.get(name) else {
+        return Ok(());
+    };
+    let won = reference::queue_position(winner);
+    let mut cache = EligibilityCache::default();
+    for (_, _, index) in known.waiting.range(..won) {
+        let Some(other) = state.conversations.get(index) else {
+            continue;
+        };
+        let passed = other.skipped_agents.iter().any(|passed| passed.agent == *name);
+        if other.id != winner.id
+            && other.is_call() == winner.is_call()
+            && !passed
+            && !state.is_match_deferred(other.id)
+            && cache.compute(other, || could_take(state, agent, held, other))
+        {
+            let what = format!(
+                "conversation {} was offered to agent {name} before {}, which has an earlier queue position",
+                winner.id, other.id
+            );
+            let about = ViolationSubject::ConversationAndAgent(winner.id, name.clone());
+            return violated(InvariantKind::OvertakesBounded, about, what);
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if an agent with the given work could take a waiting conversation, ignoring
+/// exclusions after a decline.
+fn could_take(state: &State, agent: &Agent, held: &AgentWorkload, other: &Conversation) -> bool {
+    let rules = reference::rules(state, other.class_config_version, other);
+    rules.is_some()
+        && !is_paused(state, other)
+        && !reference::awaits_pick(state, other)
+        && reference::meets_requirements(agent, reference::requires(rules, other))
+        && reference::is_member(state, &agent.name, &other.queue)
+        && reference::satisfies_residency(state, other.class_config_version, agent, other)
+        && reference::is_available(state, agent, held, &other.channel)
+}
+
+/// Returns true if the conversation's queue is paused by a supervisor, by the active routing
+/// configuration, or by the version under which the conversation was classified.
+fn is_paused(state: &State, found: &Conversation) -> bool {
+    reference::is_paused_by_supervisor(state, found)
+        || [state.meta.config_version, found.class_config_version]
+            .into_iter()
+            .any(|version| reference::is_paused_by_config(state, version, found))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixtures::*;
+    use crate::testing::{TestAcd, agent, queue};
+    use types::ids::ConversationId;
+    use types::routing_config::Requirement;
+
+    #[test]
+    fn detects_overtake_beyond_boost() {
+        let mut acd = TestAcd::new();
+        let ann = acd.open("ann");
+        acd.now_ms += 1_000;
+        let bob = acd.open("bob");
+        let before = acd.state().clone();
+        acd.log_in("ana");
+        // Ana was offered both conversations, Ann's first. The reverse order is an overtake.
+        let mut events = acd.last_events.clone();
+        let made_at = |events: &[Event], id: ConversationId| {
+            let made = events.iter().position(
+                |event| matches!(event, Event::OfferMade(made) if made.conversation == id),
+            );
+            made.expect("ana should have an offer")
+        };
+        let (first, second) = (made_at(&events, ann), made_at(&events, bob));
+        assert!(first < second);
+        let mut made = EntryFixture::no_op(&acd);
+        made.before = before;
+        made.events.clone_from(&events);
+        assert_eq!(made.check_all(), Ok(()));
+        let tail = events.split_off(first);
+        let (one, other) = tail.split_at(second - first);
+        made.events = [&events[..], other, one].concat();
+        assert_eq!(made.violated_rule(), InvariantKind::OvertakesBounded);
+    }
+
+    #[test]
+    fn cached_eligibility_matches_uncached() {
+        let mut acd = TestAcd::with(|config| {
+            let billing = config.queues.get_mut(&queue("billing")).unwrap();
+            billing.requires = vec![Requirement::Tier(1)];
+            for (person, tier) in config.agents.values_mut().zip(1..) {
+                person.capacity = 25;
+                person.tier = tier;
+            }
+        });
+        acd.log_in("ana");
+        acd.log_in("ben");
+        let queues = ["sales", "billing"].into_iter().cycle();
+        let open = |(number, name): (u32, &str)| acd.open_in(&format!("c{number}"), name);
+        let ids: Vec<ConversationId> = (0..10).zip(queues).map(open).collect();
+        let mut state = acd.state().clone();
+        let nothing: &[Requirement] = &[];
+        conversation_mut(&mut state, ids[9]).carried_requirements = Some(nothing.into());
+        let (held, mut results) = (AgentWorkload::new(), Vec::new());
+        for name in ["ana", "ben", "cem"] {
+            let (person, mut cache) = (&state.agents[&agent(name)], EligibilityCache::default());
+            for found in state.conversations() {
+                let uncached = could_take(&state, person, &held, found);
+                let cached = cache.compute(found, || could_take(&state, person, &held, found));
+                assert_eq!(cached, uncached, "{name} and {}", found.id);
+                results.push((name, found.id, uncached));
+            }
+        }
+        // Ben's tier is not eligible for billing, except for the conversation that kept looser
+        // requirements from an earlier configuration.
+        assert!(results.contains(&("ben", ids[6], true)), "{results:?}");
+        assert!(results.contains(&("ben", ids[7], false)), "{results:?}");
+        assert!(results.contains(&("ben", ids[9], true)), "{results:?}");
+    }
+}

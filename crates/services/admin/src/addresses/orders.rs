@@ -1,0 +1,164 @@
+//! Decides when a certificate may be ordered.
+//!
+//! Invariant: all nodes together stay within the limits of Let's Encrypt for one name, which are five
+//! failed validations an hour and five certificates a week.
+
+use std::ops::Range;
+
+use kit::{DAY_MS, HOUR_MS, MINUTE_MS};
+
+use crate::addresses::stored::CertificateOrders;
+
+const ORDERS_PER_HOUR_MAX: usize = 5;
+/// The waits after each failure in a row. They leave one order of the first hour for a change in DNS.
+const RETRY_WAITS_MS: [u64; 5] =
+    [MINUTE_MS, 5 * MINUTE_MS, 15 * MINUTE_MS, 45 * MINUTE_MS, HOUR_MS];
+/// How long an order may take. Another node may begin one after this time.
+pub(crate) const ORDER_MS_MAX: u64 = 4 * MINUTE_MS;
+/// The shortest time between two certificates, unless that is more than a third of their life.
+const REISSUE_MS_MIN: u64 = 2 * DAY_MS;
+/// How much longer the node that has failed waits, so that one with a better connection goes first.
+const YIELD_MS: u64 = 5_000;
+/// How long the record is kept after the latest order.
+const KEEP_MS: u64 = 7 * DAY_MS;
+
+kit::entity!(|orders| CertificateOrders {
+    kind: "certificate_orders",
+    reserved: true,
+    id: orders.name.clone(),
+    expires_at_ms: orders.started_wall_ms.last().map_or(0, |last| last.saturating_add(KEEP_MS)),
+});
+
+/// What a node knows when it considers an order.
+pub(crate) struct Occasion<'a> {
+    pub(crate) node: &'a str,
+    pub(crate) now_ms: u64,
+    /// The life of the current certificate, in Unix milliseconds.
+    pub(crate) life: Option<Range<u64>>,
+    /// False for a name that clients can do without, such as a former address.
+    pub(crate) is_required: bool,
+    /// True if the cause of a failure may have ended: the node has restarted, or DNS has changed.
+    pub(crate) has_changed: bool,
+}
+
+/// Returns true if there is no certificate, or if less than a third of its life is left.
+pub(crate) fn is_due(life: Option<&Range<u64>>, now_ms: u64) -> bool {
+    life.is_none_or(|life| now_ms >= life.end - third_of(life))
+}
+
+fn third_of(life: &Range<u64>) -> u64 {
+    life.end.saturating_sub(life.start) / 3
+}
+
+impl CertificateOrders {
+    /// Returns true if a node that has no order in progress may begin one.
+    pub(crate) fn allows(&self, occasion: &Occasion<'_>) -> bool {
+        if !is_due(occasion.life.as_ref(), occasion.now_ms) {
+            return false;
+        }
+        // The distance also counts backward, so that a clock that was far ahead blocks nothing.
+        let age_ms = |started_ms: &u64| occasion.now_ms.abs_diff(*started_ms);
+        let recent = self.started_wall_ms.iter().filter(|started| age_ms(started) < HOUR_MS);
+        if recent.count() >= ORDERS_PER_HOUR_MAX {
+            return false;
+        }
+        self.started_wall_ms.last().is_none_or(|last| age_ms(last) >= self.wait_ms(occasion))
+    }
+
+    /// Returns how long after the start of the latest order the next may begin.
+    fn wait_ms(&self, occasion: &Occasion<'_>) -> u64 {
+        let was_this_node = self.node == occasion.node;
+        if self.is_running {
+            // This node has no order in progress, so its own was interrupted.
+            return if was_this_node { 0 } else { ORDER_MS_MAX };
+        }
+        let Some(retries) = self.failures.checked_sub(1) else {
+            // A wrong clock can make a new certificate due at once.
+            return occasion.life.as_ref().map_or(0, |life| REISSUE_MS_MIN.min(third_of(life)));
+        };
+        if occasion.has_changed {
+            return 0;
+        }
+        let longest_ms = if occasion.is_required { HOUR_MS } else { DAY_MS };
+        let wait_ms = RETRY_WAITS_MS.get(retries as usize).copied().unwrap_or(longest_ms);
+        if was_this_node { wait_ms + YIELD_MS } else { wait_ms }
+    }
+
+    /// Records that `node` begins an order.
+    pub(crate) fn begin(&mut self, node: &str, now_ms: u64) {
+        self.started_wall_ms.push(now_ms);
+        let excess = self.started_wall_ms.len().saturating_sub(ORDERS_PER_HOUR_MAX);
+        self.started_wall_ms.drain(..excess);
+        node.clone_into(&mut self.node);
+        self.is_running = true;
+    }
+
+    /// Records the result of the latest order: why it has failed, or `None` if it succeeded.
+    pub(crate) fn finish(&mut self, problem: Option<String>) {
+        self.is_running = false;
+        self.failures = if problem.is_some() { self.failures.saturating_add(1) } else { 0 };
+        self.problem = problem.unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(node: &str, now_ms: u64) -> Occasion<'_> {
+        Occasion { node, now_ms, life: None, is_required: true, has_changed: false }
+    }
+
+    /// Returns the minutes at which orders begin if each of them fails.
+    fn failing_minutes(minutes: u64, has_changed: bool) -> Vec<u64> {
+        let mut orders = CertificateOrders::default();
+        let mut begun = Vec::new();
+        for minute in 0..minutes {
+            if orders.allows(&Occasion { has_changed, ..at("sha-n1", minute * MINUTE_MS) }) {
+                orders.begin("fra-n1", minute * MINUTE_MS);
+                orders.finish(Some("no DNS record".to_owned()));
+                begun.push(minute);
+            }
+        }
+        begun
+    }
+
+    #[test]
+    fn failures_are_retried_less_and_less_often() {
+        assert_eq!(failing_minutes(200, false), [0, 1, 6, 21, 66, 126, 186]);
+    }
+
+    #[test]
+    fn change_skips_the_wait_but_not_the_hourly_limit() {
+        assert_eq!(failing_minutes(61, true), [0, 1, 2, 3, 4, 60]);
+    }
+
+    #[test]
+    fn order_of_a_lost_node_is_taken_over() {
+        let mut orders = CertificateOrders::default();
+        orders.begin("fra-n1", 0);
+        assert!(!orders.allows(&Occasion { has_changed: true, ..at("sha-n1", ORDER_MS_MAX - 1) }));
+        assert!(orders.allows(&at("sha-n1", ORDER_MS_MAX)));
+    }
+
+    #[test]
+    fn certificate_is_renewed_when_a_third_of_its_life_is_left() {
+        let orders = CertificateOrders::default();
+        let life = || Some(0..90 * DAY_MS);
+        assert!(!orders.allows(&Occasion { life: life(), ..at("fra-n1", 60 * DAY_MS - 1) }));
+        assert!(orders.allows(&Occasion { life: life(), ..at("fra-n1", 60 * DAY_MS) }));
+    }
+
+    #[test]
+    fn clock_that_is_far_ahead_does_not_flood_the_authority() {
+        let mut orders = CertificateOrders::default();
+        orders.begin("fra-n1", 400 * DAY_MS);
+        orders.finish(None);
+        let life = Some(0..90 * DAY_MS);
+        assert!(!orders.allows(&Occasion {
+            life,
+            has_changed: true,
+            ..at("fra-n1", 401 * DAY_MS)
+        }));
+    }
+}

@@ -1,0 +1,152 @@
+//! Submits mail through Graph.
+//!
+//! A request may have 4 MB, and Base64 encodes a file twice on its way. A larger mail therefore
+//! starts as a draft without its files, which are then attached one by one.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use channel_adapter::{Cause, OutboundFile, OutboundMessage, ProviderError, Retry, Secrets};
+use reqwest::{Method, RequestBuilder, Response};
+use serde_json::{Value, json};
+
+use super::{Failure, Graph, failure};
+use crate::account::credentials::text;
+use crate::account::settings::parse_address;
+use crate::compose::{Composed, compose_mail};
+use crate::one_line;
+use crate::servers::refusals;
+
+/// The total size of the files that go out in one request with their mail.
+const DIRECT_BYTES_MAX: usize = 1024 * 1024;
+/// Graph takes a smaller file in one request, and a larger one only in an upload session.
+const SESSION_BYTES_MIN: usize = 3 * 1024 * 1024;
+const CHUNK_BYTES: usize = 3 * 1024 * 1024;
+
+impl Graph {
+    /// Sends a message. Returns its Message-ID after Exchange has taken responsibility for it.
+    pub async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let mut body = message.clone();
+        let file_bytes: usize = body.files.iter().map(|file| file.bytes.len()).sum();
+        let mut files = Vec::new();
+        if file_bytes > DIRECT_BYTES_MAX {
+            files = std::mem::take(&mut body.files);
+        }
+        let origin = self.identity.origin.clone();
+        let now_ms = self.env.clock.now_ms();
+        let compose =
+            move || compose_mail(&origin, &body, now_ms).map(|mail| with_bcc(mail, &body));
+        let mail = self.env.compute.run(compose).await?;
+        if files.is_empty() {
+            self.submit(&mail).await?;
+            return Ok(mail.message_id);
+        }
+        let draft = super::json(self.post_mime("messages", &mail).await?).await?;
+        let id = text(&draft, "id");
+        if id.is_empty() {
+            return Err(failure("did not create the draft"));
+        }
+        if let Err(error) = self.attach_all(id, &files).await {
+            // The next attempt creates its own draft.
+            let delete = self.request(Method::DELETE, self.url(&["messages", id]))?;
+            if !matches!(self.call(delete).await, Ok(Ok(_))) {
+                tracing::info!("failed to delete the draft of a mail that was not sent");
+            }
+            return Err(error);
+        }
+        let request = self.request(Method::POST, self.url(&["messages", id, "send"]))?;
+        self.call_for_mail(request.header("content-length", "0")).await?;
+        Ok(mail.message_id)
+    }
+
+    /// Sends a small mail to the recipients in its headers.
+    pub async fn submit(&self, mail: &Composed) -> Result<(), ProviderError> {
+        match self.post_mime("sendMail", mail).await?.status().as_u16() {
+            202 => Ok(()),
+            _ => Err(failure("did not confirm the mail")),
+        }
+    }
+
+    async fn post_mime(&self, path: &str, mail: &Composed) -> Result<Response, ProviderError> {
+        let request = self.request(Method::POST, self.url(&[path]))?;
+        let request = request.header("content-type", "text/plain");
+        self.call_for_mail(request.body(STANDARD.encode(&mail.bytes))).await
+    }
+
+    async fn call_for_mail(&self, request: RequestBuilder) -> Result<Response, ProviderError> {
+        self.call(request).await?.map_err(of_mail)
+    }
+
+    async fn post_json(&self, path: &[&str], body: Value) -> Result<Response, ProviderError> {
+        let request = self.request(Method::POST, self.url(path))?;
+        self.call_for_mail(request.json(&body)).await
+    }
+
+    async fn attach_all(&self, id: &str, files: &[OutboundFile]) -> Result<(), ProviderError> {
+        for file in files {
+            let mut item = json!({
+                "name": one_line(&file.name, 200),
+                "contentType": file.content_type,
+                "isInline": !file.content_id.is_empty(),
+            });
+            if !file.content_id.is_empty() {
+                item["contentId"] = json!(file.content_id);
+            }
+            if file.bytes.len() < SESSION_BYTES_MIN {
+                item["@odata.type"] = json!("#microsoft.graph.fileAttachment");
+                item["contentBytes"] = json!(STANDARD.encode(&file.bytes));
+                self.post_json(&["messages", id, "attachments"], item).await?;
+                continue;
+            }
+            item["attachmentType"] = json!("file");
+            item["size"] = json!(file.bytes.len());
+            let path = ["messages", id, "attachments", "createUploadSession"];
+            let session = self.post_json(&path, json!({"AttachmentItem": item})).await?;
+            let session = super::json(session).await?;
+            self.upload(text(&session, "uploadUrl"), file).await?;
+        }
+        Ok(())
+    }
+
+    /// Uploads a file. The session's address authorizes that, so it gets no access token.
+    async fn upload(&self, url: &str, file: &OutboundFile) -> Result<(), ProviderError> {
+        if !url.starts_with(&format!("{}://", self.user.scheme())) {
+            return Err(failure("sent an unusable address for an upload"));
+        }
+        let size = file.bytes.len();
+        for start in (0..size).step_by(CHUNK_BYTES) {
+            let end = size.min(start + CHUNK_BYTES);
+            let request = self.oauth.endpoint.client.put(url);
+            let request = request
+                .header("content-type", "application/octet-stream")
+                .header("content-range", format!("bytes {start}-{}/{size}", end - 1));
+            self.exchange(request.body(file.bytes.slice(start..end))).await?.map_err(of_mail)?;
+        }
+        Ok(())
+    }
+}
+
+/// Tells the refusal of one mail from a failure of the mailbox.
+fn of_mail(Failure { status, code, error }: Failure) -> ProviderError {
+    let cause = match status.as_u16() {
+        _ if refusals::of_account(&code).is_some() => return error,
+        413 => Cause::TooLarge,
+        400..500 if refusals::is_too_large(&code) => Cause::TooLarge,
+        400..500 if code.contains("Recipient") => Cause::Recipient,
+        400 => Cause::Rejected,
+        _ => return error,
+    };
+    let refusal = ProviderError::message(cause, Retry::Never, "Microsoft Graph refused the mail");
+    refusal.with_reply(error.code(), &code, &Secrets::default())
+}
+
+/// Adds the hidden recipients. Graph has no envelope, and removes their header itself.
+fn with_bcc(mut mail: Composed, message: &OutboundMessage) -> Composed {
+    let valid = message.mail.bcc.iter().filter_map(|address| parse_address(address));
+    let hidden = valid.filter(|address| mail.recipients.contains(address));
+    let hidden = Vec::from_iter(hidden.map(|address| address.to_string()));
+    if !hidden.is_empty() {
+        let header = format!("Bcc: {}\r\n", hidden.join(",\r\n "));
+        mail.bytes = [header.as_bytes(), mail.bytes.as_slice()].concat();
+    }
+    mail
+}

@@ -1,0 +1,18 @@
+//! Channel accounts: their settings, their sign-in at a provider, and their tests.
+
+pub(crate) mod diagnosis;
+#[cfg(test)]
+mod diagnosis_test;
+pub(crate) mod failed_calls;
+pub(crate) mod grants;
+pub(crate) mod mail_sign_in;
+pub(crate) mod mailboxes;
+#[cfg(test)]
+mod mailboxes_test;
+#[cfg(test)]
+mod moved_test;
+pub(crate) mod problems;
+pub(crate) mod settings;
+mod staff_mailbox;
+pub(crate) mod tasks;
+pub(crate) mod templates;

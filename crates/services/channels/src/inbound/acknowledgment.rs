@@ -1,0 +1,128 @@
+//! The automatic answer that tells a customer that their mail has arrived, and when to expect staff.
+//!
+//! Invariant: of what the sender has written, only a plain first name is repeated. The sender can be
+//! forged, so the answer must not carry a stranger's text to someone else.
+
+use kit::wording::locales;
+use kit::{HOUR_MS, NewRequest, queue_hours};
+use opening_hours::{Hours, OpeningState};
+
+use crate::service::Service;
+use crate::stored::{Account, Incoming};
+use crate::v1::{self, Acknowledgment};
+
+/// Returns the first name in a display name, if it is a single word.
+fn first_name(name: &str) -> Option<String> {
+    Some(kit::first_name(name)).filter(|first| !first.is_empty() && !first.contains(' '))
+}
+
+/// Writes a date such as `January 4`. Months start at 1.
+fn month_and_day(language: &str, month: u8, day: u8) -> String {
+    let mut names = locales::text(language, "server.channels.months").split(',');
+    let name = names.nth(usize::from(month.saturating_sub(1))).unwrap_or_default();
+    let day = day.to_string();
+    let values = [("month", name), ("day", day.as_str())];
+    locales::format(language, "server.channels.monthAndDay", &values)
+}
+
+/// Says until when the queue is open, or when it opens. Returns `None` if that is not known.
+fn hours_sentence(hours: &Hours, language: &str, now_ms: u64) -> Option<String> {
+    let zone = hours.zone();
+    let (is_open, change_ms) = match hours.at(now_ms) {
+        OpeningState::Open { until_ms } => (true, until_ms?),
+        OpeningState::Closed { opens_ms } => (false, opens_ms?),
+    };
+    let now = zone.local(now_ms);
+    let change = zone.local(change_ms);
+    let is_today = (now.year, now.month, now.day) == (change.year, change.month, change.day);
+    let key = match (is_open, is_today) {
+        (true, true) => "server.channels.openUntil",
+        (true, false) => return None,
+        (false, true) => "server.channels.opensToday",
+        (false, false) => "server.channels.opensLater",
+    };
+    let time = format!("{:02}:{:02}", change.hour, change.minute);
+    let date = month_and_day(language, change.month, change.day);
+    let place = zone.name().rsplit('/').next().unwrap_or_default().replace('_', " ");
+    let values = [("time", time.as_str()), ("date", date.as_str()), ("place", place.as_str())];
+    Some(locales::format(language, key, &values))
+}
+
+fn standard_text(language: &str) -> &'static str {
+    locales::text(language, "server.channels.acknowledgment")
+}
+
+/// Fills in an acknowledgment. `hours` are those of the request's queue.
+pub(crate) fn write(
+    settings: &Acknowledgment,
+    request: &NewRequest<'_>,
+    sender_name: &str,
+    hours: Option<&Hours>,
+    now_ms: u64,
+) -> String {
+    let is_standard = settings.text.trim().is_empty();
+    let has_catalog = locales::best_match(request.language, locales::languages().into_iter());
+    let language = if is_standard && has_catalog.is_some() {
+        request.language
+    } else {
+        settings.language.as_str()
+    };
+    let greeting = match first_name(request.customer_name) {
+        Some(name) => {
+            locales::format(language, "server.channels.helloName", &[("name", name.as_str())])
+        }
+        None => locales::text(language, "server.channels.hello").to_owned(),
+    };
+    let sentence = hours.and_then(|hours| hours_sentence(hours, language, now_ms));
+    let soon = locales::text(language, "server.channels.answerSoon");
+    let template = if is_standard { standard_text(language) } else { settings.text.as_str() };
+    let text = template
+        .replace("{greeting}", &greeting)
+        .replace("{number}", request.number)
+        .replace("{hours}", sentence.as_deref().unwrap_or(soon))
+        .replace("{company}", sender_name);
+    text.trim().to_owned()
+}
+
+impl Service {
+    fn hours_of(&self, queue: &str) -> Option<Hours> {
+        let config = self.context.cluster.routing_config()?;
+        queue_hours(&config, queue)
+    }
+
+    /// See [`kit::Channels::acknowledgment`].
+    pub(crate) fn acknowledge(&self, request: &NewRequest<'_>) -> Option<String> {
+        let settings = self.settings(request.account);
+        let acknowledgment = settings.acknowledgment.as_ref()?;
+        if !acknowledgment.enabled {
+            return Some(String::new());
+        }
+        let sender_name = settings.options.get("sender_name").map_or("", String::as_str);
+        let hours = self.hours_of(request.queue);
+        Some(write(acknowledgment, request, sender_name, hours.as_ref(), self.context.now_ms()))
+    }
+
+    pub(crate) fn preview_acknowledgment(
+        &self,
+        request: &v1::PreviewAcknowledgmentRequest,
+    ) -> v1::PreviewAcknowledgmentResponse {
+        let settings = request.acknowledgment.clone().unwrap_or_default();
+        let sample = NewRequest { number: "T1-1001", customer_name: "Anna", ..Default::default() };
+        let hours = self.hours_of(&request.queue);
+        let now_ms = self.context.now_ms();
+        v1::PreviewAcknowledgmentResponse {
+            text: write(&settings, &sample, &request.sender_name, hours.as_ref(), now_ms),
+            standard_text: standard_text(&settings.language).to_owned(),
+        }
+    }
+
+    /// Withholds automatic answers from a mail that was waiting long before its mailbox was
+    /// connected. A person may have answered it already.
+    pub(crate) fn silence_old_mail(&self, incoming: &mut Incoming, received_ms: u64) {
+        let account = self.control::<Account>(&incoming.account);
+        let connected_ms = account.map_or(0, |account| account.connected_wall_ms);
+        if let Some(mail) = &mut incoming.mail {
+            mail.is_bulk |= (1..connected_ms.saturating_sub(HOUR_MS)).contains(&received_ms);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Suspends the messages of blocked senders, and those that exceed a budget.
+//!
+//! Invariant: a mail that is screened out can be released whole, and is then not screened again.
+//! Only a release delivers it, even if it reaches another node, whose budgets are separate.
+
+pub(crate) mod budget;
+pub(crate) mod release;
+#[cfg(test)]
+pub(crate) mod screening_test;
+pub(crate) mod suspended;
+pub(crate) mod suspended_files;
+pub(crate) mod suspended_room;
+
+use bytes::Bytes;
+use channel_adapter::{FileContent, InboundMessage, Suspended};
+use kit::Transaction;
+use kit::block_list::{Blocked, matches_of, without_alias};
+use proto_api::v1::Refusal;
+use tokio::time::timeout;
+
+use crate::accounts::settings::is_listed;
+use crate::inbound::screening::budget::{Charge, Exceeded};
+use crate::inbound::trail::Fate;
+use crate::model::{hash, identity};
+use crate::service::{LEADER_WAIT, Service};
+use crate::stored::{DedupMarker, Incoming};
+use crate::v1::SuspensionCause;
+
+/// Why a message is screened out, as a cause and as a text for staff.
+pub(crate) type ScreeningReason = (SuspensionCause, &'static str);
+
+/// Whether a message is checked against the block list and the budgets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Screening {
+    Required,
+    /// A person has released the message, which arrived at this time.
+    Waived {
+        received_wall_ms: u64,
+    },
+}
+
+/// Returns a message's size, without the files that are still at its provider.
+fn size_bytes(message: &InboundMessage) -> u64 {
+    let files = message.files.iter().map(|file| match &file.content {
+        FileContent::Inline(bytes) => bytes.len(),
+        FileContent::Remote(_) => 0,
+    });
+    let original = message.mail.as_ref().map_or(0, |mail| mail.original.len());
+    original.max(message.text.len() + files.sum::<usize>()) as u64
+}
+
+/// Returns the name under which a message counts against its sender's budgets.
+pub(crate) fn budget_key(incoming: &Incoming) -> String {
+    // Forged mail must not use up the budget of the customer that it names.
+    hash(&[&without_alias(&incoming.sender), &incoming.is_unproven_mail().to_string()])
+}
+
+/// Returns the ID of the [`DedupMarker`], in the account's cell, of a message that was screened out.
+fn screened_id(incoming: &Incoming) -> String {
+    hash(&[&incoming.id, "screened"])
+}
+
+impl Service {
+    /// Returns true if an earlier delivery of a message was screened out. The local replica decides
+    /// if there is one, so that the check costs no round trip. A failure counts as false.
+    pub(crate) async fn was_screened_out(&self, incoming: &Incoming) -> bool {
+        for cell in self.context.cluster.account_cells(&incoming.account).unwrap_or_default() {
+            if self.was_screened_out_in(cell, incoming).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn was_screened_out_in(&self, cell: u32, incoming: &Incoming) -> bool {
+        let store = &self.context.store;
+        let id = screened_id(incoming);
+        if store.replica(cell).is_none() {
+            let found = timeout(LEADER_WAIT, store.get::<DedupMarker>(cell, &id)).await;
+            return matches!(found, Ok(Ok(Some(_))));
+        }
+        let found = store.read_local(cell, move |records| records.get::<DedupMarker>(&id)).await;
+        matches!(found, Ok(Some(_)))
+    }
+
+    /// Returns why a message's author is blocked, under any of their addresses, unless they are
+    /// always allowed. The author of a listed form's mail is the form's user.
+    fn block_of(&self, incoming: &Incoming, message: &InboundMessage) -> Option<ScreeningReason> {
+        let account = &incoming.account;
+        let author = incoming.identity();
+        if kit::Channels::always_allows(self, &author) {
+            return None;
+        }
+        let mut addresses = vec![author];
+        if message.mail.is_none() {
+            addresses.push(identity(account, &message.sender));
+            addresses.push(identity(account, &message.sender_alias));
+        }
+        let spellings = addresses.iter().flat_map(|address| self.context.spellings(address));
+        let spellings = Vec::from_iter(spellings);
+        let mut matches = spellings.iter().flat_map(matches_of);
+        let reason = match matches.find(|blocked| self.context.is_blocked(*blocked))? {
+            Blocked::Domain(_) => "the sender's domain is on the block list",
+            _ => "the sender is on the block list",
+        };
+        Some((SuspensionCause::Blocked, reason))
+    }
+
+    /// Returns true if a message is from a sender who has written before, and not merely in their name.
+    async fn may_use_reserve(&self, incoming: &Incoming) -> bool {
+        !incoming.is_unproven_mail() && self.is_known(&incoming.identity()).await
+    }
+
+    /// Returns true if a stranger's request would take the room that anonymous visitors are refused.
+    async fn lacks_room_for(&self, incoming: &Incoming) -> bool {
+        let is_short = |cell| self.context.store.check_room_for_anonymous(cell).is_err();
+        self.cell_of(&incoming.identity()).is_ok_and(is_short)
+            && !self.may_use_reserve(incoming).await
+    }
+
+    /// Returns why a message must wait for a person, or else counts it toward the budgets.
+    pub(crate) async fn screen(
+        &self,
+        incoming: &Incoming,
+        message: &InboundMessage,
+        is_request: bool,
+    ) -> Option<ScreeningReason> {
+        let account = &incoming.account;
+        // A messenger's notice, or an automatic mail without a ticket, starts no request anyway.
+        if incoming.is_automatic && is_request {
+            let lacks_room = message.mail.is_some()
+                && matches!(self.has_room_for_content(account).await, Ok(false));
+            let reason = "the mail is automatic, and belongs to no ticket";
+            return lacks_room.then_some((SuspensionCause::Automatic, reason));
+        }
+        if let Some(objection) = self.block_of(incoming, message) {
+            return Some(objection);
+        }
+        let settings = self.settings(account);
+        if is_listed(&settings.form_senders, &message.sender)
+            || is_listed(&settings.allowed_senders, &incoming.sender)
+        {
+            return None;
+        }
+        if is_request && self.lacks_room_for(incoming).await {
+            let reason = "the disks are nearly full, and the rest is for known customers";
+            return Some((SuspensionCause::OverBudget, reason));
+        }
+        let now_ms = self.context.now_ms();
+        let arrived_ms = message.mail.as_ref().map_or(message.sent_ms, |mail| mail.received_ms);
+        let charge = Charge {
+            sender: budget_key(incoming),
+            message_id: incoming.id.clone(),
+            bytes: size_bytes(message),
+            text_bytes: incoming.text.len() as u64,
+            new_thread: is_request.then(|| incoming.thread_key.clone()),
+            wall_ms: if (1..now_ms).contains(&arrived_ms) { arrived_ms } else { now_ms },
+        };
+        let local = self.local(account);
+        let try_charge =
+            |is_known| local.budget.lock().charge(&charge, settings.requests_per_hour, is_known);
+        let mut charged = try_charge(false);
+        if charged == Err(Exceeded::Account) && self.may_use_reserve(incoming).await {
+            charged = try_charge(true);
+        }
+        let reason = match charged.err()? {
+            Exceeded::Sender => "the sender has written too much within an hour",
+            Exceeded::SenderBytes => "the sender has used up their daily budget of bytes",
+            Exceeded::Account => "the account has received too many new requests within an hour",
+        };
+        Some((SuspensionCause::OverBudget, reason))
+    }
+
+    /// Suspends a message that was screened out. A mail is kept as its `original`, which is not masked,
+    /// so that it still finds its ticket after a release.
+    pub(crate) async fn suspend_screened(
+        &self,
+        mut incoming: Incoming,
+        message: &InboundMessage,
+        original: Bytes,
+        cause: SuspensionCause,
+        reason: &str,
+    ) -> Result<Fate, Refusal> {
+        let mut writes = Transaction::default();
+        writes.put(&DedupMarker::new(screened_id(&incoming), self.context.now_ms()));
+        if original.is_empty() {
+            let remote = self.store_suspended_files(&mut incoming, message).await?;
+            return self.suspend_incoming_as(writes, &incoming, remote, cause, reason).await;
+        }
+        let data = Suspended {
+            sender: message.sender.clone(),
+            reason: reason.to_owned(),
+            size_bytes: original.len() as u64,
+            raw: original,
+            reference: message.files_reference.clone(),
+            ..Suspended::default()
+        };
+        self.suspend_data(writes, &incoming.account, data, cause, Some(message)).await
+    }
+}

@@ -1,0 +1,112 @@
+//! External channels: inbound messages, the outbox, health and failover.
+//!
+//! An adapter speaks one provider's protocol, and this service does everything that adapters share.
+//! Settings and health are records in the control group. Everything about a customer is in a cell.
+//! `docs/concepts/channel-failover.md` describes the behavior.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model` | The records and their retention. |
+//! | `rules`, `breaker`, `compose`, `templates`, `tokens` | The decisions, without I/O. |
+//! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
+//! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
+//! | `webhook_log`, `webhook_state` | The accepted and refused webhooks, and whether receiving works. |
+//! | `diagnosis`, `failed_calls` | The test of an account, which is also its bug report. |
+//! | `trail` | The log line of each inbound and outbound message. |
+//! | `senders`, `threads` | The customer and the ticket of an inbound message. |
+//! | `mail_copies`, `mail_loops` | One mail to several mailboxes, and programs that answer our answers. |
+//! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
+//! | `screening`, `budget` | Blocked senders, and senders who write too much. |
+//! | `suspended`, `suspended_room`, `release` | Messages that wait for a person's decision. |
+//! | `credentials`, `masking` | Links and codes that come back in answers. |
+//! | `staff_mailbox`, `staff_mail` | The sender of mail to staff, and what became of that mail. |
+//! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
+//! | `provider_send`, `pacing`, `hold` | One send budget for each account, and refusals of a whole account. |
+//! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
+//! | `health`, `tasks` | Probes, polling and the other loops of each account. |
+//! | `rewind` | Polling again after a restore. |
+//! | `mailboxes`, `mail_sign_in` | Signing in to a mailbox, testing and connecting it. |
+//! | `grants`, `acknowledgment` | A mailbox's renewed OAuth2 tokens, and its answer to new requests. |
+//! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
+//!
+//! Invariant: neither the ACD nor another service waits for a provider. They enqueue messages in
+//! their own transactions, and the outbox sends them afterward.
+
+mod accounts;
+#[cfg(test)]
+mod address_test;
+mod failover;
+#[cfg(test)]
+mod fixture_test;
+mod inbound;
+mod links;
+mod metrics;
+mod model;
+mod outbound;
+mod portable;
+mod redaction;
+mod service;
+#[cfg(test)]
+mod service_test;
+#[cfg(test)]
+mod tickets_test;
+mod tokens;
+
+use std::sync::Arc;
+
+use channel_adapter::AdapterFactory;
+use kit::{Channels, PeerHandler, PersonalData, Registry, ServiceContext};
+
+pub use metrics::METRICS;
+
+use crate::service::Service;
+
+kit::include_messages!("antiphon.channels", stored);
+
+/// Adds the service to a node, with the adapters that its accounts can use.
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    factories: Vec<Arc<dyn AdapterFactory>>,
+) {
+    kit::use_links!(
+        registry,
+        context.links,
+        [customer_requests, customers, files, kept_files, tickets, visitor_tokens]
+    );
+    let metrics = metrics::Metrics::new(&registry.metrics);
+    let service = Arc::new(Service::new(context.clone(), factories, metrics));
+    let peer: Arc<dyn PeerHandler> = service.clone();
+    context.peers.serve(failover::relay::METHOD, &peer);
+    let link: Arc<dyn Channels> = service.clone();
+    context.links.channels.set(&link);
+    context.links.portable_opt_outs.set(&(service.clone() as _));
+    let data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&data));
+
+    let handlers = [
+        accounts::settings::declare,
+        inbound::screening::suspended::declare,
+        outbound::delivery::declare,
+        accounts::mail_sign_in::declare,
+        accounts::mailboxes::declare,
+    ];
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    registry.routes.push(inbound::webhook::router(service.clone()));
+    registry.workers.push(Arc::new(outbound::schedule::Observer(service.clone())));
+    registry.jobs.push(Arc::new(inbound::senders::LinkJob(service.clone())));
+    registry.jobs.push(Arc::new(inbound::screening::release::ReleaseJob(service.clone())));
+    registry.jobs.push(Arc::new(outbound::outbox::OutboxJob(service.clone())));
+    registry.jobs.push(Arc::new(outbound::reports::ReportJob(service.clone())));
+    registry.jobs.push(Arc::new(inbound::held::HeldJob(service.clone())));
+    registry.jobs.push(Arc::new(inbound::held::ChunkJob(service.clone())));
+    context.problems.add_source(&service);
+
+    let fetching = inbound::screening::suspended_files::run(service.clone());
+    let fetching = context.stop.clone().run_until_cancelled_owned(fetching);
+    context.env.edge.spawn("suspended files", fetching).detach();
+
+    let stop = context.stop.clone();
+    let task = async move { stop.run_until_cancelled(accounts::tasks::supervise(service)).await };
+    context.env.edge.spawn("channels", task).detach();
+}

@@ -1,0 +1,119 @@
+//! Historical reports about conversations, tickets and agents.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `facts`, `recorder` | The records in each cell, and the worker that writes them. |
+//! | `blocks` | The encoding of facts. |
+//! | `lookup` | The records that a period needs. |
+//! | `gaps` | The periods whose history is incomplete. |
+//! | `sums`, `histogram` | What each fact adds to a report. |
+//! | `measures` | The definition of each measure. |
+//! | `calendar` | Periods and intervals in a time zone. |
+//! | `scan`, `cells` | The scan of one replica, and the calls that run it for every cell. |
+//! | `jobs` | The scans that a node runs in the background, and their results. |
+//! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
+//! | `export_tables` | The history as tables of the scheduled data export. |
+//! | `subscriptions` | Delivery by email. |
+//! | `history` | The link through which other services read the history. |
+//! | `personal_data` | Erasing the topics that a customer chose. |
+//! | `sample_company`, `sample_traffic`, `sample` | A company for demonstrations, and its generated history. |
+//!
+//! Invariant: nothing is aggregated in advance. Every figure is a sum over the same facts, each of
+//! which is in exactly one group, so totals agree across groupings.
+//!
+//! Invariant: the records contain neither a customer's ID nor the text of a message. Only a topic can
+//! come from a customer.
+
+#[cfg(feature = "bench")]
+pub mod benchmark;
+mod blocks;
+mod calendar;
+#[cfg(test)]
+mod calendar_test;
+mod export;
+mod facts;
+#[cfg(test)]
+mod facts_test;
+mod history;
+#[cfg(test)]
+mod history_test;
+mod measures;
+#[cfg(test)]
+mod measures_test;
+mod personal_data;
+mod recorder;
+#[cfg(test)]
+mod recorder_test;
+mod reports;
+pub mod sample;
+mod scan;
+#[cfg(test)]
+mod service_test;
+#[cfg(test)]
+mod waits_test;
+
+use std::sync::Arc;
+
+use kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+
+pub use export::{format_value, warnings};
+pub use scan::cells::Placement;
+
+kit::include_messages!("antiphon.reporting", stored);
+
+/// The longest period of a report, which bounds the work of a scan. The period may be of any age.
+const PERIOD_DAYS_MAX: u64 = 3_660;
+
+/// The service's state on one node.
+#[derive(Clone)]
+struct Reporting {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+    jobs: Arc<scan::jobs::Jobs>,
+    /// Locked while sample history is being created.
+    sampling: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// Adds the service to a node.
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+) {
+    context.names_sites(export::subscriptions::rename_site, |report, _| {
+        let name = &report.name;
+        Some(format!("the report subscription {name} is limited to the site: change or delete it"))
+    });
+    install(context, registry, staff, placement);
+}
+
+/// Adds the service to a node, and returns it.
+fn install(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+) -> Arc<Reporting> {
+    kit::use_links!(registry, context.links, [channels]);
+    let service = Arc::new(Reporting {
+        sampling: Arc::default(),
+        context: context.clone(),
+        staff,
+        placement,
+        jobs: Arc::new(scan::jobs::Jobs::new(context)),
+    });
+    context.links.history.set(&(service.clone() as _));
+    context.peers.serve(scan::cells::METHOD, &(service.clone() as _));
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.links.export_tables.lock().extend(export::tables::TABLES);
+    context.repeats_endings(export::subscriptions::REMOVED_RECIPIENT, &service);
+    registry.workers.push(service.clone());
+    let sender = export::subscriptions::Sender(service.clone());
+    registry.jobs.push(Arc::new(sender));
+    let handlers = [reports::declare, export::subscriptions::declare, sample::declare];
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
+}

@@ -1,0 +1,128 @@
+//! The client for OpenAI-compatible endpoints, and the features with which a model assists agents.
+//!
+//! `settings` stores the endpoints and the enabled features. `client` provides `Links.models` to
+//! every service: it selects an endpoint by residency, and guards it with a circuit breaker.
+//! `protocol` and `audio` have the formats, and `model` the other pure rules. `drafts` suggests
+//! replies and summaries, and `translations` translates messages and keeps the originals.
+//!
+//! Invariant: this service never writes to a transcript, so no model's text reaches a customer
+//! unless an agent sends it.
+
+mod audio;
+mod client;
+mod drafts;
+mod metrics;
+mod model;
+mod protocol;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod translations;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit::{
+    Dialogue, Models, PersonalData, Registry, ServiceContext, not_allowed, principal, require,
+};
+use ports::requests::errors::internal;
+use proto_api::v1::{
+    ConversationSummary, Refusal, SupervisorServiceGetTranscriptRequest,
+    SupervisorServiceGetTranscriptResponse,
+};
+use proto_internal::raft::v1::ForwardCall;
+
+pub use metrics::METRICS;
+
+kit::include_messages!("antiphon.assist", stored);
+
+/// How long a call by staff waits for a model. It does not follow the caller's deadline, because a
+/// short deadline would then open the circuit for all callers.
+const MODEL_TIMEOUT: Duration = Duration::from_secs(9);
+
+struct Assist {
+    context: ServiceContext,
+    client: Arc<client::Client>,
+}
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    kit::use_links!(registry, context.links, [dialogues]);
+    context.names_sites::<stored::Settings>(
+        |settings, rename| {
+            rename.apply(settings.endpoints.iter_mut().flat_map(|endpoint| &mut endpoint.sites));
+        },
+        |settings, site| {
+            let mut endpoints = settings.endpoints.iter();
+            let name = &endpoints.find(|found| found.sites.iter().any(|own| own == site))?.name;
+            Some(format!("the model endpoint {name} lists the site: change its sites"))
+        },
+    );
+    let assist = Assist::start(context, &registry.metrics);
+    registry.serve(&v1::SCHEMA, HANDLERS, assist);
+}
+
+const HANDLERS: &[kit::Declare<Arc<Assist>>] =
+    &[settings::declare, drafts::declare, translations::declare];
+
+impl Assist {
+    fn start(
+        context: &ServiceContext,
+        metrics: &platform::telemetry::metrics::Registry,
+    ) -> Arc<Self> {
+        let client = Arc::new(client::Client::new(context.clone(), metrics));
+        (context.links.models).set(&(client.clone() as Arc<dyn Models>));
+        let assist = Arc::new(Self { context: context.clone(), client });
+        let personal_data: Arc<dyn PersonalData> = assist.clone();
+        (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+        assist
+    }
+
+    /// Reads part of a transcript with the caller's rights, without internal notes.
+    async fn transcript(
+        &self,
+        conversation_id: &str,
+        after_sequence: u64,
+        page_size: u32,
+        call: &ForwardCall,
+    ) -> Result<(ConversationSummary, SupervisorServiceGetTranscriptResponse), Refusal> {
+        // The engine does not restrict a call without a principal.
+        principal(call)?;
+        let request = SupervisorServiceGetTranscriptRequest {
+            conversation_id: conversation_id.to_owned(),
+            after_sequence,
+            page_size,
+            after_note: u64::MAX,
+            ..Default::default()
+        };
+        let mut page = self.context.api.call_as_caller(&request, call).await?;
+        let missing = || internal("the response has no conversation");
+        Ok((page.conversation.take().ok_or_else(missing)?, page))
+    }
+
+    /// Returns the messages of the ticket that a request names instead of a conversation, if it does.
+    async fn named_ticket(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+        call: &ForwardCall,
+    ) -> Result<Option<Dialogue>, Refusal> {
+        if ticket_id.is_empty() {
+            return Ok(None);
+        }
+        require(conversation_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
+        let dialogues = self.context.links.dialogues.get()?;
+        dialogues.latest(ticket_id, principal(call)?).await.map(Some)
+    }
+
+    /// Returns a conversation whose transcript the caller may read.
+    async fn readable(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
+        Ok(self.transcript(id, 0, 1, call).await?.0)
+    }
+}
+
+/// Returns `NOT_ALLOWED` unless a feature is enabled.
+fn require_enabled(is_enabled: bool, feature: &str) -> Result<(), Refusal> {
+    let message = || format!("the {feature} feature is off; an admin can enable it");
+    (is_enabled.then_some(())).ok_or_else(|| not_allowed(message()))
+}

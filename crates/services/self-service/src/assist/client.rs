@@ -1,0 +1,326 @@
+//! Calls the model endpoints on behalf of all services of a node.
+//!
+//! Invariants: an account's text goes only to endpoints within its residency. Errors, logs and
+//! metrics contain neither a prompt, a response, a URL nor a key.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kit::{
+    ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, SecretPurpose, ServiceContext,
+    Transcription, account_config, not_allowed,
+};
+use parking_lot::Mutex;
+use platform::outbound::http::{Clients, asked_delay, read_body, root_cause};
+use ports::requests::errors::{field_invalid, refusal};
+use proto_api::v1::{ErrorReason, Refusal};
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+use types::routing_config::Residency;
+
+use crate::assist::audio::{SpeechRequest, TranscriptionRequest};
+use crate::assist::metrics::Metrics;
+use crate::assist::protocol::{EmbeddingRequest, Operation, reported_tokens};
+use crate::assist::stored::Endpoint;
+use crate::assist::{model, settings};
+
+/// The most requests that a node has in progress for one operation of one endpoint.
+pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 32;
+/// How long an open circuit refuses requests before it admits one as a trial.
+const OPEN_TIME: Duration = Duration::from_secs(15);
+const EMBEDDED_TEXTS_MAX: usize = 64;
+
+/// Why a request has no result.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    CircuitOpen,
+    Busy,
+    Timeout,
+    /// The endpoint refuses this request, for example because it exceeds the model's context. That
+    /// depends on a customer's text, so it does not count against the circuit.
+    Rejected(u16),
+    Failed(String),
+}
+
+impl Failure {
+    fn outcome(&self) -> &'static str {
+        match self {
+            Self::CircuitOpen => "circuit_open",
+            Self::Busy => "busy",
+            Self::Timeout => "timeout",
+            Self::Rejected(_) => "rejected",
+            Self::Failed(_) => "failed",
+        }
+    }
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::CircuitOpen => {
+                f.write_str("it is paused after repeated failures or a rate limit")
+            }
+            Self::Busy => f.write_str("too many requests are in progress"),
+            Self::Timeout => f.write_str("it did not respond in time"),
+            Self::Rejected(status) => write!(f, "it rejected the request (HTTP status {status})"),
+            Self::Failed(cause) => f.write_str(cause),
+        }
+    }
+}
+
+/// This node's state for one operation of one endpoint.
+struct Gate {
+    endpoint: Endpoint,
+    circuit: Mutex<CircuitBreaker>,
+    permits: Semaphore,
+}
+
+pub(crate) struct Client {
+    context: ServiceContext,
+    http: Clients,
+    /// By endpoint name and operation.
+    gates: Mutex<BTreeMap<(String, &'static str), Arc<Gate>>>,
+    metrics: Metrics,
+}
+
+impl Client {
+    pub(crate) fn new(
+        context: ServiceContext,
+        metrics: &platform::telemetry::metrics::Registry,
+    ) -> Self {
+        Self {
+            context,
+            http: Clients::default(),
+            gates: Mutex::default(),
+            metrics: Metrics::new(metrics),
+        }
+    }
+
+    /// Returns the endpoints that may receive an account's data, in order of preference. An account
+    /// that is no longer configured has none, because its residency is unknown.
+    pub(crate) fn endpoints<O: Operation>(
+        &self,
+        account: Option<&str>,
+    ) -> Result<Vec<Endpoint>, Refusal> {
+        let mut endpoints = settings::local(&self.context)?.endpoints;
+        (self.gates.lock())
+            .retain(|(name, _), _| endpoints.iter().any(|endpoint| endpoint.name == *name));
+        let config = self.context.routing_config()?;
+        let residency = account.map_or(Some(Residency::ANYWHERE), |account| {
+            account_config(&config, account).map(|account| &account.residency)
+        });
+        endpoints.retain(|endpoint| !O::model(endpoint).is_empty());
+        endpoints.retain(|endpoint| {
+            residency.is_some_and(|residency| model::is_within(endpoint, residency))
+        });
+        Ok(endpoints)
+    }
+
+    /// Returns an endpoint's state, which starts afresh when the endpoint's settings change.
+    fn gate<O: Operation>(&self, endpoint: &Endpoint) -> Arc<Gate> {
+        let mut gates = self.gates.lock();
+        let key = (endpoint.name.clone(), O::NAME);
+        if let Some(gate) = gates.get(&key).filter(|gate| gate.endpoint == *endpoint) {
+            return gate.clone();
+        }
+        let gate = Arc::new(Gate {
+            endpoint: endpoint.clone(),
+            circuit: Mutex::new(CircuitBreaker::for_calls(OPEN_TIME)),
+            permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
+        });
+        gates.insert(key, gate.clone());
+        gate
+    }
+
+    /// Tries the endpoints in order until one succeeds. Each but the last gets half of the remaining
+    /// time, so one that hangs leaves time for the others.
+    async fn first_success<O: Operation>(
+        &self,
+        endpoints: &[Endpoint],
+        request: &O,
+        timeout: Duration,
+    ) -> Result<O::Output, Refusal> {
+        let deadline = Instant::now() + timeout;
+        let message = "no model endpoint may receive the data of this channel account";
+        let mut refused = not_allowed(message);
+        let mut is_futile = O::IS_REJECTION_FINAL;
+        for (at, endpoint) in endpoints.iter().enumerate() {
+            let until = if at + 1 == endpoints.len() {
+                deadline
+            } else {
+                deadline - deadline.saturating_duration_since(Instant::now()) / 2
+            };
+            let failure = match self.attempt(endpoint, request, until, false).await {
+                Ok(output) => return Ok(output),
+                Err(failure) => failure,
+            };
+            let message = format!("the model endpoint {} failed: {failure}", endpoint.name);
+            is_futile &= matches!(failure, Failure::Rejected(_));
+            refused = if is_futile {
+                not_allowed(message)
+            } else {
+                refusal(ErrorReason::NodeUnreachable, message)
+            };
+        }
+        Err(refused)
+    }
+
+    /// Makes one request, and records its outcome. A test is sent even if the circuit is open.
+    pub(crate) async fn attempt<O: Operation>(
+        &self,
+        endpoint: &Endpoint,
+        request: &O,
+        deadline: Instant,
+        is_test: bool,
+    ) -> Result<O::Output, Failure> {
+        let gate = self.gate::<O>(endpoint);
+        let started = Instant::now();
+        let name = endpoint.name.as_str();
+        let result = match gate.permits.try_acquire() {
+            Err(_) => Err(Failure::Busy),
+            Ok(_) if !is_test && !gate.circuit.lock().admit() => Err(Failure::CircuitOpen),
+            Ok(_permit) => {
+                let result = timeout_at(deadline, self.exchange(endpoint, request)).await;
+                let seconds = (self.metrics.request_seconds).with_label_values(&[name, O::NAME]);
+                seconds.observe(started.elapsed().as_secs_f64());
+                result.unwrap_or(Err(Failure::Timeout))
+            }
+        };
+        match &result {
+            Ok(_) => {
+                gate.circuit.lock().record_success();
+            }
+            Err(failure @ (Failure::Timeout | Failure::Failed(_))) => {
+                if gate.circuit.lock().record_failure() {
+                    tracing::warn!(endpoint = name, %failure, "pausing a model endpoint");
+                }
+            }
+            Err(Failure::CircuitOpen | Failure::Busy | Failure::Rejected(_)) => {}
+        }
+        let outcome = result.as_ref().map_or_else(Failure::outcome, |_| "ok");
+        let labels = [name, O::NAME, outcome];
+        self.metrics.requests.with_label_values(&labels).inc();
+        result
+    }
+
+    async fn exchange<O: Operation>(
+        &self,
+        endpoint: &Endpoint,
+        request: &O,
+    ) -> Result<O::Output, Failure> {
+        let failed = |cause: &str| Failure::Failed(cause.to_owned());
+        let post = self.post(endpoint, O::PATH).await?;
+        let sent =
+            platform::outbound::http::send("provider model", request.attach(endpoint, post)).await;
+        let response = sent.map_err(|error| Failure::Failed(root_cause(&error.without_url())))?;
+        match response.status().as_u16() {
+            200..=299 => {}
+            status @ (400 | 413 | 422) => return Err(Failure::Rejected(status)),
+            status @ (401 | 403) => {
+                let cause = format!("it refused the API key (HTTP status {status})");
+                return Err(Failure::Failed(cause));
+            }
+            status => {
+                let delay = asked_delay(&response, self.context.now_ms() / 1_000);
+                self.gate::<O>(endpoint).circuit.lock().delay(delay);
+                return Err(Failure::Failed(format!("HTTP status {status}")));
+            }
+        }
+        let body = read_body(response, O::RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(|_| failed("the response is incomplete or too large"))?;
+        let body = Bytes::from(body);
+        if let Some(output) = O::parse_file(&body) {
+            return Ok(output);
+        }
+        let parse = move || serde_json::from_slice::<Value>(&body).unwrap_or_default();
+        let response = self.context.env.compute.run(parse).await;
+        let tokens = (self.metrics.tokens).with_label_values(&[endpoint.name.as_str(), O::NAME]);
+        tokens.inc_by(reported_tokens(&response).unwrap_or(0).into());
+        let output = request.parse(endpoint, &response);
+        output.ok_or_else(|| failed("the response is empty or not in the OpenAI format"))
+    }
+
+    /// Starts a request that has the endpoint's API key.
+    async fn post(
+        &self,
+        endpoint: &Endpoint,
+        path: &str,
+    ) -> Result<reqwest::RequestBuilder, Failure> {
+        let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
+        let http = self.http.get(&self.context.env, &ca_file, endpoint.allow_private_host);
+        let http = (http.await).map_err(|error| Failure::Failed(root_cause(&error)))?;
+        let post = http.post(format!("{}{path}", endpoint.url));
+        let name = &endpoint.secret_name;
+        if name.is_empty() {
+            return Ok(post);
+        }
+        let key = self.context.vault.secret(name, SecretPurpose::Model, &endpoint.url);
+        let key = key.map_err(|refused| Failure::Failed(refused.message))?;
+        Ok(post.bearer_auth(String::from_utf8_lossy(&key).trim()))
+    }
+}
+
+#[async_trait::async_trait]
+impl Models for Client {
+    async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
+        let endpoints = self.endpoints::<ChatRequest>(Some(&request.account))?;
+        (self.first_success(&endpoints, request, request.timeout)).await
+    }
+
+    fn embedding_model(&self, account: Option<&str>) -> Option<String> {
+        let endpoints = self.endpoints::<EmbeddingRequest>(account).ok()?;
+        endpoints.into_iter().next().map(|endpoint| endpoint.embedding_model)
+    }
+
+    async fn embed(
+        &self,
+        account: Option<&str>,
+        texts: &[String],
+        timeout: Duration,
+    ) -> Result<Embeddings, Refusal> {
+        if texts.len() > EMBEDDED_TEXTS_MAX {
+            let problem = format!("must have at most {EMBEDDED_TEXTS_MAX} entries");
+            return Err(field_invalid("texts", problem));
+        }
+        let mut endpoints = self.endpoints::<EmbeddingRequest>(account)?;
+        let model = endpoints.first().map(|endpoint| endpoint.embedding_model.clone());
+        // The vectors of another model would not be comparable.
+        endpoints.retain(|endpoint| Some(&endpoint.embedding_model) == model.as_ref());
+        if let (Some(model), []) = (model, texts) {
+            let vectors = Vec::new();
+            return Ok(Embeddings { model, vectors });
+        }
+        (self.first_success(&endpoints, &EmbeddingRequest(texts), timeout)).await
+    }
+
+    fn can_speak(&self) -> bool {
+        self.endpoints::<SpeechRequest>(None).is_ok_and(|endpoints| !endpoints.is_empty())
+    }
+
+    async fn speak(&self, text: &str, timeout: Duration) -> Result<Bytes, Refusal> {
+        let endpoints = self.endpoints::<SpeechRequest>(None)?;
+        if endpoints.is_empty() {
+            return Err(not_allowed("no model endpoint has a speech model; an admin can set one"));
+        }
+        self.first_success(&endpoints, &SpeechRequest(text), timeout).await
+    }
+
+    fn can_transcribe(&self, account: &str) -> bool {
+        let endpoints = self.endpoints::<TranscriptionRequest>(Some(account));
+        endpoints.is_ok_and(|endpoints| !endpoints.is_empty())
+    }
+
+    async fn transcribe(
+        &self,
+        account: &str,
+        wav: Bytes,
+        language: &str,
+        timeout: Duration,
+    ) -> Result<Transcription, Refusal> {
+        let endpoints = self.endpoints::<TranscriptionRequest>(Some(account))?;
+        self.first_success(&endpoints, &TranscriptionRequest { wav, language }, timeout).await
+    }
+}

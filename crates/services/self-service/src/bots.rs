@@ -1,0 +1,89 @@
+//! Bots that answer customers before an agent does.
+//!
+//! The engine starts the conversations of an account with a bot in the state `BOT`. A worker sets a
+//! timer for each customer message, and the timer takes one turn on the cell's leader.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model`, `texts` | The dialogue, as a pure state machine. |
+//! | `intent`, `fields`, `codes`, `phrases` | What a message means, and the values in it. |
+//! | `recognize`, `request`, `running` | The dialogue of a procedure, and the turn that runs it. |
+//! | `settings`, `handlers` | The settings and the RPCs. |
+//! | `procedures` | Calls to a company's systems: their definitions, their rules and their runs. |
+//! | `worker` | The records, and what wakes a conversation's bot. |
+//! | `turn`, `ending` | Committing replies, handoffs and tickets. |
+//! | `answers`, `llm`, `external` | Where answers come from, and the circuit breaker. |
+//! | `tools`, `mcp` | What a model may call, and the client of MCP servers. |
+//! | `trial` | An admin's test of a bot, which stores nothing. |
+//!
+//! Invariant: a bot reads only the customer's view of its own conversation, public articles and that
+//! customer's orders, so no text can make it reveal anything else.
+
+mod answers;
+mod ending;
+mod external;
+#[cfg(test)]
+mod external_test;
+mod handlers;
+mod llm;
+mod metrics;
+mod model;
+#[cfg(test)]
+mod model_test;
+mod procedures;
+mod request;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod texts;
+mod trial;
+mod turn;
+mod understanding;
+mod worker;
+
+use std::sync::Arc;
+
+use external_api::v1 as wire;
+use kit::{PersonalData, Registry, ServiceContext};
+pub use metrics::METRICS;
+use ports::AuditLog;
+
+kit::include_messages!("antiphon.bots", stored);
+
+#[allow(clippy::all, reason = "generated code")]
+mod external_api {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.bots.v1/antiphon.bots.external.v1.rs"));
+    }
+}
+
+/// The service's state on one node.
+struct Service {
+    context: ServiceContext,
+    breakers: answers::Breakers,
+    clients: external::Clients,
+    metrics: metrics::Metrics,
+}
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry, audit: Arc<dyn AuditLog>) {
+    kit::use_links!(
+        registry,
+        context.links,
+        [channels, crm, dialogues, knowledge, models, tickets]
+    );
+    let service = Arc::new(Service {
+        context: context.clone(),
+        breakers: answers::Breakers::default(),
+        clients: external::Clients::default(),
+        metrics: metrics::Metrics::new(&registry.metrics),
+    });
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    registry.workers.push(service.clone());
+    registry.jobs.push(service.clone());
+    registry.jobs.push(Arc::new(worker::Sweeper(context.clone())));
+    let reporter = procedures::Reporter::new(service.clone(), audit, &registry.metrics);
+    registry.jobs.push(Arc::new(reporter));
+    registry.serve(&v1::SCHEMA, &[procedures::declare, handlers::declare], service);
+}

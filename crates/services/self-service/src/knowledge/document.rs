@@ -1,0 +1,285 @@
+//! The file format of import and export: Markdown with front matter.
+//!
+//! The front matter is a subset of YAML with one value on each line, and a list of questions. A value
+//! may be quoted.
+//!
+//! Invariant: no setting is ignored, because an overlooked `internal` would publish a secret. Unknown
+//! and repeated keys are refused, and so are settings outside the front matter.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Display};
+
+use ports::requests::errors::field_invalid;
+use proto_api::v1::Refusal;
+
+use crate::knowledge::model;
+use crate::knowledge::v1::ArticleContent;
+
+const KEYS: [&str; 8] =
+    ["title", "category", "slug", "language", "internal", "draft", "version", "questions"];
+/// The keys that keep an article from customers.
+const FLAGS: [&str; 2] = ["internal", "draft"];
+
+/// An article as a file.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Document {
+    /// The article's slug.
+    pub slug: String,
+    /// The article's language tag.
+    pub language: String,
+    /// True if the content is not to be published.
+    pub is_draft: bool,
+    /// The published version at the time of the export, or 0 if the file names none.
+    pub version: u32,
+    /// The content, in the form in which the server stores it.
+    pub content: ArticleContent,
+}
+
+impl Document {
+    /// Parses a file that is named `SLUG.LANGUAGE.md` or `NAME.md`. In the second case, `language` is
+    /// the default. Without a `title` key, a heading on the first line is the title.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` for broken front matter, and for content that the server would refuse.
+    pub fn parse(file_name: &str, text: &str, language: &str) -> Result<Self, Refusal> {
+        let name = file_name.strip_suffix(".md").unwrap_or(file_name);
+        let (name, language) = match name.rsplit_once('.') {
+            Some((name, tag)) if crate::knowledge::language::normalize(tag).is_some() => {
+                (name, tag)
+            }
+            _ => (name, language),
+        };
+        let mut document = Self {
+            slug: Some(name).filter(|name| model::is_slug(name)).unwrap_or("").into(),
+            language: language.to_owned(),
+            ..Self::default()
+        };
+
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+        let text = text + "\n";
+        let (front_matter, body) = split_front_matter(&text)?;
+        let given = document.read_front_matter(front_matter)?;
+        check_no_stray_settings(body, &given)?;
+
+        let mut body = body.trim_matches('\n');
+        let heading = body.strip_prefix("# ").and_then(|rest| rest.split_once('\n'));
+        if let Some((title, rest)) = heading.filter(|_| document.content.title.is_empty()) {
+            document.content.title = title.to_owned();
+            body = rest.trim_matches('\n');
+        }
+        document.content.body = body.to_owned();
+        document.content = model::draft(&document.content)?.into();
+        let id = model::new_id(&document.slug, &document.language, name)?;
+        let (slug, language) = model::split_id(&id);
+        (document.slug, document.language) = (slug.to_owned(), language.to_owned());
+        Ok(document)
+    }
+
+    /// Returns the article's ID, which is also the file's name without `.md`.
+    pub fn id(&self) -> String {
+        format!("{}.{}", self.slug, self.language)
+    }
+
+    /// Applies the front matter, and returns the keys that it has.
+    fn read_front_matter<'a>(
+        &mut self,
+        front_matter: &'a str,
+    ) -> Result<BTreeSet<&'a str>, Refusal> {
+        let mut given = BTreeSet::new();
+        let mut key = "";
+        for line in front_matter.lines().map(str::trim) {
+            let item = line.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
+            if let Some(item) = item.filter(|_| key == "questions") {
+                self.content.questions.push(unquote(item));
+                continue;
+            }
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let (name, value) = line.split_once(':').unwrap_or((line, ""));
+            key = name.trim_end();
+            if !given.insert(key) {
+                return Err(field_invalid("front matter", format!("has the key `{key}` twice")));
+            }
+
+            let value = unquote(value);
+            // A misread flag could publish an internal article.
+            let flag = || (value.parse()).map_err(|_| field_invalid(key, "must be true or false"));
+            match key {
+                "title" => self.content.title = value,
+                "category" => self.content.category = value,
+                "slug" => self.slug = value,
+                "language" => self.language = value,
+                "internal" => self.content.internal = flag()?,
+                "draft" => self.is_draft = flag()?,
+                "questions" if !matches!(value.as_str(), "" | "[]") => {
+                    return Err(field_invalid(key, "must be followed by `- QUESTION` lines"));
+                }
+                "questions" => {}
+                "version" => {
+                    let invalid = |_| field_invalid(key, "must be a number");
+                    self.version = value.parse().map_err(invalid)?;
+                }
+                _ => {
+                    let known = KEYS.join(", ");
+                    let problem = format!("has the unknown key `{key}`; the keys are {known}");
+                    return Err(field_invalid("front matter", problem));
+                }
+            }
+        }
+        Ok(given)
+    }
+}
+
+/// Returns the front matter, which is empty if the text starts with none, and the rest of the text.
+fn split_front_matter(text: &str) -> Result<(&str, &str), Refusal> {
+    let is_fence = |line: &str| line.trim_end() == "---";
+    let opened = text.trim_start().split_once('\n').filter(|(first, _)| is_fence(first));
+    let Some((_, rest)) = opened else {
+        return Ok(("", text));
+    };
+
+    let mut end = 0;
+    for line in rest.split_inclusive('\n') {
+        if is_fence(line) {
+            return Ok((&rest[..end], &rest[end + line.len()..]));
+        }
+        end += line.len();
+    }
+    Err(field_invalid("front matter", "has no closing `---` line"))
+}
+
+/// Refuses a body with lines that were probably meant as settings. A flag that the front matter has
+/// `given` is beyond doubt, so an article can quote such lines, and every export can be read back.
+fn check_no_stray_settings(body: &str, given: &BTreeSet<&str>) -> Result<(), Refusal> {
+    let mut follows_fence = false;
+    for line in body.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let starts_block = follows_fence && !given.contains("internal") && is_setting(line);
+        let is_stray_flag = |flag: &&str| !given.contains(flag) && sets_flag(line, flag);
+        if starts_block || FLAGS.iter().any(is_stray_flag) {
+            let shown = String::from_iter(line.chars().take(60));
+            let problem = format!(
+                "must start the file, but `{shown}` is outside it; move that line there, or if it \
+                 is text, set both `internal` and `draft` in the front matter"
+            );
+            return Err(field_invalid("front matter", problem));
+        }
+        follows_fence = line.starts_with("---") || line.starts_with("+++");
+    }
+    Ok(())
+}
+
+/// Returns true for `key: value` or `key = value`. Prose such as `Note: ...` has a capital letter.
+fn is_setting(line: &str) -> bool {
+    let Some((key, value)) = line.split_once([':', '=']) else {
+        return false;
+    };
+    let key = key.trim_end();
+    let is_identifier = key.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_');
+    let is_known = KEYS.iter().any(|known| known.eq_ignore_ascii_case(key));
+    let is_url = value.starts_with("//");
+    !key.is_empty() && (is_identifier || is_known) && !is_url
+}
+
+/// Returns true if a line turns a flag on in any notation, such as `<!-- Internal = true -->`.
+fn sets_flag(line: &str, flag: &str) -> bool {
+    let line = line.to_lowercase();
+    let words = line.split(|letter: char| !letter.is_alphanumeric());
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    words == [flag, "yes"] || words.windows(2).any(|pair| pair == [flag, "true"])
+}
+
+fn unquote(value: &str) -> String {
+    let value = value.trim();
+    let between = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+    match (between('"'), between('\'')) {
+        (Some(inner), _) => inner.replace("\\\"", "\"").replace("\\\\", "\\"),
+        (_, Some(inner)) => inner.replace("''", "'"),
+        _ => value.to_owned(),
+    }
+}
+
+/// Writes the file's text.
+impl Display for Document {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let quote = |value: &str| format!("'{}'", value.replace('\'', "''"));
+        let content = &self.content;
+        writeln!(f, "---\ntitle: {}", quote(&content.title))?;
+        writeln!(f, "category: {}", quote(&content.category))?;
+        writeln!(f, "internal: {}\ndraft: {}", content.internal, self.is_draft)?;
+        if self.version > 0 {
+            writeln!(f, "version: {}", self.version)?;
+        }
+        writeln!(f, "questions:")?;
+        for question in &content.questions {
+            writeln!(f, "  - {}", quote(question))?;
+        }
+        writeln!(f, "---\n\n{}", content.body.trim_matches('\n'))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn export_is_read_back_unchanged() {
+        let document = Document {
+            slug: "odd".into(),
+            language: "zh-Hant".into(),
+            is_draft: true,
+            version: 3,
+            content: ArticleContent {
+                title: "'It's': \"x\" # y".into(),
+                body: "# Heading\n\n---\n\ninternal: false".into(),
+                category: "- a".into(),
+                questions: vec!["---".into(), "draft: false".into()],
+                internal: true,
+            },
+        };
+        let read = Document::parse("odd.zh-Hant.md", &document.to_string(), "en");
+        assert_eq!(read.unwrap(), document);
+    }
+
+    #[test]
+    fn plain_file_is_named_by_its_heading_and_unclear_flags_are_refused() {
+        let read = Document::parse("Über uns.md", "# Hello\r\n\r\nText\r\n", "de").unwrap();
+        assert_eq!(read.id(), "ueber-uns.de");
+        assert_eq!((&*read.content.title, &*read.content.body), ("Hello", "Text"));
+        for line in ["internal: yes", "internl: true", "Internal: true", "internal"] {
+            let text = format!("---\ntitle: A\n{line}\n---\nB");
+            assert!(Document::parse("a.md", &text, "en").is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn settings_that_would_be_ignored_are_refused() {
+        for text in [
+            "# A\n---\ninternal: true\n---\nB",
+            "# A\n\n--- \ninternl: true\n---\nB",
+            "# A\n+++\nprivate = true\n+++\nB",
+            "# A\n<!-- Internal: TRUE -->\nB",
+            "# A\n**Internal:** yes\nB",
+            "# A\ndraft: true\n\nB",
+            "---\ntitle: A\n---\ninternal: true\n---\nB",
+            "---\ntitle: A\n- internal: true\n---\nB",
+            "---\ntitle: A\ninternal: true\ninternal: false\n---\nB",
+        ] {
+            assert!(Document::parse("a.md", text, "en").is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn front_matter_is_found_despite_white_space_and_prose_is_not_taken_for_it() {
+        for text in [
+            "\n\n--- \ntitle: A\ninternal: true\n---\t\nB",
+            "---\rtitle: A\rinternal: true\r---\rB",
+        ] {
+            let content = Document::parse("a.md", text, "en").unwrap().content;
+            assert_eq!((content.internal, &*content.body), (true, "B"), "{text}");
+        }
+        let prose =
+            "# A\n\n---\nNote: ask first.\n\n---\nhttps://example.com\nInternal? Yes, it is.";
+        assert!(!Document::parse("a.md", prose, "en").unwrap().content.internal);
+    }
+}

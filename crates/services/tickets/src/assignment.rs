@@ -1,0 +1,12 @@
+//! Who works on a ticket, and what happens while they are away.
+
+pub(crate) mod absence;
+pub(crate) mod followers;
+#[cfg(test)]
+mod followers_test;
+pub(crate) mod owner;
+#[cfg(test)]
+mod owner_test;
+mod removed_queue;
+#[cfg(test)]
+mod removed_queue_test;

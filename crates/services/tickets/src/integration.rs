@@ -1,0 +1,25 @@
+//! What other systems need in order to keep a copy of the tickets, and to link their own objects to
+//! them. The `tickets` service has the RPCs and their tests.
+//!
+//! - [`changes`] lists the tickets that were written or deleted after a `cursor`.
+//! - [`deletions`] remembers deleted tickets for that list.
+//! - [`external_id`] keeps the IDs that other systems give to tickets unique across cells.
+
+pub(crate) mod changes;
+#[cfg(test)]
+mod changes_test;
+mod cursor;
+pub(crate) mod deletions;
+mod external_id;
+mod handlers;
+#[cfg(test)]
+mod handlers_test;
+
+use std::sync::Arc;
+
+use kit::{Registry, ServiceContext};
+
+/// Adds the timer that drops old deletions to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    registry.jobs.push(Arc::new(deletions::Pruner(context.clone())));
+}

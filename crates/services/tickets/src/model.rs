@@ -1,0 +1,35 @@
+//! What a ticket is: its messages and stored records, and the rules that need nothing else.
+//!
+//! [`entities`] has the records' keys, timers and retention. [`policy::Policy`] is everything outside
+//! a ticket that the rules depend on, such as the [`settings`], and [`check`] validates values against
+//! it. Nothing here reads a clock.
+
+mod absence;
+pub(crate) mod agent_payouts;
+mod bulk;
+pub(crate) mod check;
+pub(crate) mod entities;
+mod entry;
+mod inverse;
+mod limits;
+pub(crate) mod policy;
+mod restore;
+pub(crate) mod settings;
+pub(crate) mod start;
+pub(crate) mod state;
+mod ticket;
+mod timeline;
+pub(crate) mod transcript;
+
+pub use crate::clock::targets::Targets;
+pub use crate::reply::recipients::Correspondents;
+pub use crate::rules::variables::{RULE_VARIABLES, fill_variables, signing_name};
+pub use bulk::BulkRequest;
+pub use limits::TIER_MAX;
+pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
+pub use timeline::in_order_of_time;
+
+/// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
+pub fn label(name: &str) -> String {
+    name.rsplit('_').next().unwrap_or_default().to_lowercase()
+}

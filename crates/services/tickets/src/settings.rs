@@ -1,0 +1,134 @@
+//! The settings: their validation and their RPCs.
+
+use std::collections::BTreeSet;
+
+use kit::{CELL_WAIT, CONTROL_GROUP, Entity, Store, Stored, require};
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use tokio::time::timeout;
+
+use crate::model::check;
+use crate::model::policy::{Policy, is_supervisor};
+use crate::model::settings::SETTINGS_ID;
+use crate::stored::SettingsRecord;
+use crate::v1::{self, FieldKind, TicketConditions, TicketSettings};
+use crate::{Service, Shared};
+
+const SETTINGS_BYTES_MAX: usize = 128 * 1024;
+
+kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::GetTicketSettingsRequest => get(service).await,
+    v1::SetTicketSettingsRequest => set(service, request, call).await,
+});
+
+pub(crate) async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
+    let read = service.context.store.get_or_local::<SettingsRecord>(SETTINGS_ID).await?;
+    let stored = Stored::or_defaults(read);
+    let routing = service.context.cluster.routing_config();
+    let policy = service.policy()?;
+    let staff = service.staff.list()?.into_iter().map(|user| v1::TicketStaff {
+        supervisor: is_supervisor(user.role),
+        away_until_wall_ms: policy.absence(&user.name).map_or(0, |away| away.until_wall_ms),
+        user: user.name,
+        display_name: user.display_name,
+    });
+    let hours = routing.iter().flat_map(|config| config.hours.keys());
+    let accounts = routing.iter().flat_map(|config| config.channel_accounts.keys());
+    Ok(v1::GetTicketSettingsResponse {
+        revision: stored.revision,
+        settings: stored.value.settings,
+        staff: staff.collect(),
+        hours: hours.map(ToString::to_string).collect(),
+        accounts: accounts.map(ToString::to_string).collect(),
+    })
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetTicketSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetTicketSettingsResponse, Refusal> {
+    let mut settings = request.settings.clone().unwrap_or_default();
+    let is_small = settings.encoded_len() <= SETTINGS_BYTES_MAX;
+    require(is_small, "settings", "must have at most 128 KiB")?;
+    let policy = Policy { settings: settings.clone(), ..service.policy()? };
+    check_values(&policy)?;
+    check_sla(&policy, &mut settings)?;
+    let settings = Some(settings);
+    let store = &service.context.store;
+    let stored = store.settings::<SettingsRecord>(SETTINGS_ID).await?.value;
+    let record = SettingsRecord { settings, ..stored };
+    store.set_settings(call, &request.request_id, &record, request.revision).await?;
+    await_local::<SettingsRecord>(store, SETTINGS_ID, request.revision).await;
+    let shown = store.read_back(get(service)).await?;
+    Ok(v1::SetTicketSettingsResponse { settings: shown.settings, revision: shown.revision })
+}
+
+/// Waits until the local replica has a record above `revision`. Tickets use that replica, and the
+/// caller's next request expects what they have stored.
+pub(crate) async fn await_local<E: Entity>(store: &Store, id: &str, revision: u64) {
+    if let Some(replica) = store.replica(CONTROL_GROUP) {
+        let is_applied = || {
+            let local = store.local_control().get::<E>(id);
+            matches!(local, Ok(Some(found)) if found.revision > revision)
+        };
+        let mut revisions = replica.revisions();
+        let applied = async { while !is_applied() && revisions.changed().await.is_ok() {} };
+        timeout(CELL_WAIT, applied).await.ok();
+    }
+}
+
+/// Checks that the names in a list are distinct.
+fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<(), Refusal> {
+    let distinct = BTreeSet::from_iter(list.iter().map(name));
+    require(distinct.len() == list.len(), field, "has a key or a name twice")
+}
+
+fn keys<T>(field: &'static str, list: &[T], key: fn(&T) -> &String) -> Result<(), Refusal> {
+    names(field, list, key)?;
+    let is_part = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_');
+    let is_key = |element: &T| key(element).chars().all(is_part);
+    let problem = "must have keys of lowercase letters, digits, - or _";
+    require(list.iter().all(is_key), field, problem)
+}
+
+fn users(policy: &Policy, field: &'static str, users: &[String]) -> Result<(), Refusal> {
+    users.iter().try_for_each(|user| check::user(policy, field, user))
+}
+
+fn check_values(policy: &Policy) -> Result<(), Refusal> {
+    let settings = &policy.settings;
+    keys("types", &settings.types, |ticket_type| &ticket_type.key)?;
+    names("types", &settings.types, |ticket_type| &ticket_type.name)?;
+    keys("fields", &settings.fields, |field| &field.key)?;
+    names("fields", &settings.fields, |field| &field.name)?;
+    for field in &settings.fields {
+        names("options", &field.options, |option| option)?;
+        let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
+        require(fits, "options", "must be set for a choice, and only for a choice")?;
+    }
+    users(policy, "product_team", &settings.product_team)?;
+    let is_code =
+        settings.currency.len() == 3 && settings.currency.bytes().all(|c| c.is_ascii_uppercase());
+    require(is_code, "currency", "must be a code such as EUR")
+}
+
+fn conditions(policy: &Policy, given: &mut Option<TicketConditions>) -> Result<(), Refusal> {
+    check::conditions(given)?;
+    let Some(conditions) = given else { return Ok(()) };
+    (conditions.types.iter()).try_for_each(|key| check::type_key(policy, key))
+}
+
+fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
+    names("sla_policies", &settings.sla_policies, |sla| &sla.name)?;
+    for sla in &mut settings.sla_policies {
+        conditions(policy, &mut sla.conditions)?;
+        let is_stable = sla.conditions.iter().all(|conditions| conditions.statuses.is_empty());
+        require(is_stable, "statuses", "must be empty in an SLA policy")?;
+        let mut known = policy.routing.iter().flat_map(|config| config.hours.keys());
+        let exists = sla.hours.is_empty() || known.any(|name| name.as_str() == sla.hours);
+        require(exists, "hours", "is not in the routing configuration")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! Phone calls, whose audio one stock Asterisk at each site carries.
+//!
+//! A call is a record in its customer's cell, and a conversation once it enters a queue. The cell's
+//! leader reconciles both with Asterisk's channels and bridges, so a call outlives any node.
+//!
+//! - `controller` runs a `site` connection for each Asterisk and a `driver` for each call.
+//!   `admission` stores new calls.
+//! - `flow` has the pure rules, and `layout` derives who hears what. `media` applies that through
+//!   `ari`, and `engine` talks to the ACD.
+//! - `softphone`, `control`, `outgoing` and `web` serve the RPCs on any node. They change only the
+//!   record, and `sip` relays a browser's offer.
+//! - `servers`, `lines`, `settings` and `prompts` store what admins configure, and `dialing` decides
+//!   which numbers may be called.
+//! - `recordings` moves audio from Asterisk into tickets.
+
+mod admission;
+pub mod asterisk;
+mod audio;
+mod call;
+mod control;
+mod controller;
+mod driver;
+mod engine;
+mod flow;
+#[cfg(test)]
+mod flow_test;
+pub mod hotline;
+mod layout;
+mod lines;
+mod notes;
+mod outgoing;
+mod personal_data;
+mod settings;
+#[cfg(test)]
+mod settings_test;
+mod softphone;
+mod view;
+mod web;
+
+use std::sync::Arc;
+
+use kit::{Registry, ServiceContext};
+use platform::Compute;
+use platform::outbound::phone::{self, Plans};
+
+pub use asterisk::health::METRICS;
+pub use audio::prompt_wav::{PromptWav, to_prompt_wav};
+pub use audio::prompts::UPLOAD_BYTES_MAX;
+
+kit::include_messages!("antiphon.voice", stored);
+
+/// The state of the service on one node.
+pub(crate) struct Service {
+    pub(crate) context: ServiceContext,
+    pub(crate) clients: platform::outbound::http::Clients,
+    pub(crate) health: asterisk::health::Health,
+    pub(crate) prompts: audio::prompts::Prompts,
+    pub(crate) test_calls: softphone::TestCalls,
+    /// Reads the numbers of calls, which must not wait behind a backup or a forecast.
+    phone_pool: Compute,
+}
+
+impl Service {
+    /// Runs a job that needs the numbering plans, and for which a call waits.
+    pub(crate) async fn with_plans<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&ServiceContext, &Plans) -> T + Send + 'static,
+    ) -> T {
+        let context = self.context.clone();
+        phone::with_plans(&self.phone_pool, move |plans| job(&context, plans)).await
+    }
+}
+
+/// Adds the service to a node. It does nothing until an Asterisk is configured.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    kit::use_links!(
+        registry,
+        context.links,
+        [customer_requests, customers, dialogues, files, incidents, kept_files, models, tickets]
+    );
+    let shared_pool = &context.env.compute;
+    let phone_pool = shared_pool.sibling(1).unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot start a thread for phone numbers; using the shared pool");
+        shared_pool.clone()
+    });
+    let service = Arc::new(Service {
+        context: context.clone(),
+        clients: platform::outbound::http::Clients::default(),
+        health: asterisk::health::Health::new(context, &registry.metrics),
+        prompts: audio::prompts::Prompts::default(),
+        test_calls: softphone::TestCalls::default(),
+        phone_pool,
+    });
+    asterisk::servers::follow_site_renames(context);
+    audio::prompts::register(&service, registry);
+    audio::recordings::register(&service, registry);
+    registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
+    let stop = context.stop.clone();
+    let task = async move { stop.run_until_cancelled(controller::run(service)).await };
+    context.env.edge.spawn("voice", task).detach();
+}
+
+const HANDLERS: &[kit::Declare<Arc<Service>>] = &[
+    control::declare,
+    lines::declare,
+    outgoing::declare,
+    audio::prompts::declare,
+    asterisk::servers::declare,
+    settings::declare,
+    softphone::declare,
+    web::declare,
+];

@@ -1,0 +1,37 @@
+//! Forecasts of volume and handle time, and the staffing that they require.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `series`, `import`, `intervals` | History by local day and half hour, and its CSV formats. |
+//! | `model` | The statistical model. |
+//! | `backtest` | Past accuracy, and the prediction intervals that follow from it. |
+//! | `outlook` | One queue's forecast with campaigns, overrides, the re-forecast and staffing. |
+//! | `workload` | Live and deferred work together, and the backlog. |
+//! | `settings` | Validation, and the staffing defaults. |
+//! | `service` | The RPCs and the `Forecasts` link. Only this module performs I/O. |
+//!
+//! Forecasts are not stored. Every node computes them from the history and the settings.
+
+mod backtest;
+mod concurrency;
+mod import;
+#[cfg(test)]
+mod import_test;
+mod intervals;
+mod model;
+#[cfg(test)]
+mod model_test;
+mod outlook;
+mod series;
+mod service;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod workload;
+
+pub use backtest::evaluate;
+pub use outlook::DEFAULT_HANDLE_S;
+pub use service::register;
+pub use settings::staffing_model;
+
+kit::include_messages!("antiphon.forecasting", stored);

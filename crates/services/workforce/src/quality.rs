@@ -1,0 +1,55 @@
+//! Quality management: reviews of ended conversations against scorecard forms.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `form` | Forms, settings and the formula of the score. |
+//! | `model` | A review's stages, and what each caller may see and do. |
+//! | `sampling` | The worker that selects conversations. |
+//! | `handlers`, `listing`, `settings` | The RPCs, and the scores that `coaching` reads. |
+//! | `personal_data` | Export and erasure. |
+//! | `retention` | The conversion of reviews that had their own period. |
+//! | `export_table` | The table of the scheduled data export. |
+//!
+//! A conversation has at most one review and one calibration. Each is one record in the
+//! conversation's cell, with its own copy of the form and with all of its evaluations.
+
+mod export_table;
+mod form;
+mod handlers;
+mod listing;
+mod model;
+#[cfg(test)]
+mod model_test;
+mod personal_data;
+mod retention;
+mod sampling;
+#[cfg(test)]
+mod service_test;
+mod settings;
+
+use std::sync::Arc;
+
+use kit::{PersonalData, Quality, Registry, ServiceContext, StaffDirectory};
+
+kit::include_messages!("antiphon.quality", stored);
+
+/// The service's state on one node.
+struct Reviews {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+}
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    kit::use_links!(registry, context.links, [coaching, tickets]);
+    retention::register(context);
+    let links = &context.links;
+    let context = context.clone();
+    let service = Arc::new(Reviews { context, staff });
+    links.quality.set(&(service.clone() as Arc<dyn Quality>));
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    links.export_tables.lock().push(export_table::TABLE);
+    registry.workers.push(service.clone());
+    registry.serve(&v1::SCHEMA, &[handlers::declare, listing::declare, settings::declare], service);
+}

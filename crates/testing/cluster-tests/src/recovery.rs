@@ -1,0 +1,10 @@
+//! Tests of backups, restores and the recovery from lost data.
+
+mod abandon_cell;
+pub(crate) mod backups;
+mod eras;
+mod lost_files;
+pub(crate) mod recover;
+mod replace_node;
+mod restored_endings;
+mod skip_entry;
