@@ -64,9 +64,10 @@ function publish({ week, revision, violations, rows }, site, reload) {
 /** @param {{week: Week, site: string, reload: () => void}} props */
 function Actions({ week, site, reload }) {
   const count = week.rows.flatMap((row) => row.days).filter((day) => day.changed).length;
+  const withLoss = (/** @type {string} */ text) => (count > 0 ? `${text} ${t("replacesDraft", { count })}` : text);
   /** @param {"copyLast" | "discard"} name @param {string} fromWeek */
   const copy = (name, fromWeek) =>
-    confirmAction(t(name), t("replacesDraft", { count }), t(name), () =>
+    confirmAction(t(name), withLoss(t(`${name}Text`)), t(name), () =>
       connection
         .call("ScheduleService/CopySchedule", { requestId: newId(), week: week.week, fromWeek, site })
         .finally(reload),
@@ -74,7 +75,7 @@ function Actions({ week, site, reload }) {
   const generate = () =>
     showForm({
       title: t("generate"),
-      description: count > 0 ? `${t("generateText")} ${t("replacesDraft", { count })}` : t("generateText"),
+      description: withLoss(t("generateText")),
       submitLabel: t("generate"),
       initial: { timeLimitSeconds: 60 },
       fields: [
