@@ -4,19 +4,21 @@
 //! page. A status that a supervisor set is shown with the supervisor's name. Skills and capacity
 //! are defined in the routing configuration.
 
-mod shift;
 mod explain;
+mod shift;
 mod watch;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{self, CliError, Exit};
 use cli_services::support::prefix::{self, ResolveMode};
 use cli_services::support::table::{format_clock, format_number, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
 use proto_api::v1::{self as api, LeaseState};
 
-use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSetArgs, AgentSignOutArgs};
+use crate::args::{
+    AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSetArgs, AgentSignOutArgs,
+};
 
 pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {

@@ -15,12 +15,12 @@ mod start;
 mod supervisor;
 mod tools;
 
-use std::path::{PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use cli_services::support::{OutputFormat};
-use cli_services::support::api::{ApiArgs};
-use cli_services::support::api::settings::{SettingsCommand};
+use cli_services::support::OutputFormat;
+use cli_services::support::api::ApiArgs;
+use cli_services::support::api::settings::SettingsCommand;
 use cli_services::support::args::{ConnectionArgs, parse_duration};
 use cli_services::{Attachments, Cluster, Parsed, Services};
 

@@ -1,10 +1,10 @@
 //! `antiphon context`: lists, selects and removes saved contexts.
 
-use cli_services::support::{OutputFormat};
-use cli_services::support::contexts::{Contexts};
+use cli_services::support::OutputFormat;
+use cli_services::support::contexts::Contexts;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{new_table, render_table};
-use serde_json::{json};
+use serde_json::json;
 
 use crate::args::{ContextArgs, ContextCommand};
 

@@ -4,20 +4,23 @@
 //! missing transcript items. Supervisor actions are in `actions`. Replies to customers go through
 //! `antiphon api`.
 
-mod archive;
 mod actions;
+mod archive;
 pub mod explain;
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, date, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::labels::{state_with_flags};
-use cli_services::support::output::{sanitize};
+use cli_services::support::labels::state_with_flags;
+use cli_services::support::output::sanitize;
 use cli_services::support::prefix::{self, ResolveMode};
-use cli_services::support::table::{count_or_dash, format_clock, format_duration, new_table, or_dash, pluralize, render_table, truncate};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::table::{
+    count_or_dash, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
+    truncate,
+};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, date, json};
 use client::api::{self, ConversationState};
 
 use crate::args::{ConversationArgs, ConversationCommand, StateArg};

@@ -7,7 +7,6 @@
 mod admin_token;
 pub mod backups;
 mod bootstrap_secret;
-mod demo;
 mod dev;
 mod greeting;
 mod pause;
@@ -20,7 +19,7 @@ mod settings;
 mod start;
 mod systemd;
 
-use std::borrow::{Borrow};
+use std::borrow::Borrow;
 use std::path::{Path, PathBuf};
 
 use platform::config::{Config, LayeredConfig};
@@ -97,7 +96,9 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     eprintln!(
         "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
     );
-    print_recovery_key(&production.block_on(server::offline::first_recovery_key(&production.env(), data))?);
+    print_recovery_key(
+        &production.block_on(server::offline::first_recovery_key(&production.env(), data))?,
+    );
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }

@@ -5,13 +5,15 @@ mod sso;
 use std::io::{self, IsTerminal as _};
 
 use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest, StartEnrollmentRequest};
-use cli_services::support::args::{AddrArgs};
-use cli_services::support::connection::{CliConnection, DEFAULT_ADDR, Target, connect, parse_address};
+use cli_services::support::args::AddrArgs;
+use cli_services::support::connection::{
+    CliConnection, DEFAULT_ADDR, Target, connect, parse_address,
+};
 use cli_services::support::contexts::{Context, Contexts, Token};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::labels::{enum_label};
-use cli_services::support::{terminal};
-use client::{Client};
+use cli_services::support::labels::enum_label;
+use cli_services::support::terminal;
+use client::Client;
 use proto_api::v1::{ErrorReason, Principal};
 
 use crate::args::{LoginArgs, LogoutArgs, WhoamiArgs};
@@ -45,7 +47,12 @@ pub async fn login(mut args: LoginArgs) -> Result<Exit, CliError> {
     saved.save()?;
     let (user, role) = (&session.principal.name, enum_label(session.principal.role()));
     eprintln!("signed in as {user} ({role}); the current context is {name}");
-    crate::cluster::address::learn_sites(&AddrArgs { context: Some(name), token: None, ..args.nodes }).await;
+    crate::cluster::address::learn_sites(&AddrArgs {
+        context: Some(name),
+        token: None,
+        ..args.nodes
+    })
+    .await;
     Ok(Exit::Ok)
 }
 
@@ -96,7 +103,8 @@ async fn sign_in_with_password(
     let password = match (args.password_stdin, can_prompt) {
         (true, _) => read_line("")?,
         (false, true) => {
-            let prompt = format!("Password for {}: ", cli_services::support::output::sanitize(&name));
+            let prompt =
+                format!("Password for {}: ", cli_services::support::output::sanitize(&name));
             rpassword::prompt_password(prompt).map_err(|error| input_failed(&error))?
         }
         (false, false) => return Err(not_interactive()),

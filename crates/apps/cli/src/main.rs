@@ -8,9 +8,9 @@
 #[macro_use]
 extern crate cli_services;
 
-mod cluster;
 mod agent;
 mod args;
+mod cluster;
 mod context;
 mod conversation;
 #[cfg(test)]
@@ -28,13 +28,13 @@ mod routing;
 mod usage;
 mod wrong_port;
 
-use std::process::{ExitCode};
+use std::process::ExitCode;
 
-use clap::{FromArgMatches as _};
-use cli_services::support::{OutputFormat, stdio};
-use cli_services::support::connection::{CliConnection};
+use clap::FromArgMatches as _;
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, stdio};
 
 use crate::args::{Cli, ClusterCommand, Command, ConfigCommand, RoutingCommand, RoutingConfigArgs};
 
@@ -118,7 +118,9 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             local::promote(&args, terminal)
         }
         Command::Preflight(args) => local::check(args, terminal),
-        Command::Verify(args) if args.data.is_some() => cluster::verify::run_on_directory(&args, terminal),
+        Command::Verify(args) if args.data.is_some() => {
+            cluster::verify::run_on_directory(&args, terminal)
+        }
         Command::Config(args) => match args.command {
             ConfigCommand::Reload { node, conn } => {
                 run_as_client(cluster::log::reload(&CliConnection::from_args(&conn)?, node))

@@ -4,8 +4,8 @@
 //! installs its output.
 
 use clap::{Command, CommandFactory as _};
-use clap_complete::{Shell};
-use clap_mangen::{Man};
+use clap_complete::Shell;
+use clap_mangen::Man;
 use cli_services::support::error::{CliError, Exit};
 
 use crate::args::{Cli, CompletionArgs, ManArgs};

@@ -4,13 +4,16 @@
 //! first. A paused queue shows which supervisor paused it and why. Queue requirements are defined
 //! in the routing configuration.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{self, CliError, Exit};
-use cli_services::support::output::{sanitize};
+use cli_services::support::output::sanitize;
 use cli_services::support::prefix::{self, ResolveMode};
-use cli_services::support::table::{format_ago, format_clock, format_duration, format_percent, format_ratio, new_table, pluralize, render_table};
-use cli_services::support::terminal::{Terminal};
-use proto_api::{v1 as api};
+use cli_services::support::table::{
+    format_ago, format_clock, format_duration, format_percent, format_ratio, new_table, pluralize,
+    render_table,
+};
+use cli_services::support::terminal::Terminal;
+use proto_api::v1 as api;
 
 use crate::args::{QueueActionArgs, QueueArgs, QueueCommand};
 

@@ -16,27 +16,27 @@ mod player;
 mod stats;
 mod verify;
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
-use cli_services::support::dialogue::{self, Dialogue, ReadDialoguesError};
-use client::{CallError, api};
-use futures::{StreamExt as _};
-use indicatif::{ProgressBar, ProgressStyle};
-use platform::{Executor};
-use tokio::time::{Instant};
-use cli_services::support::{OutputFormat};
+use cli_services::support::OutputFormat;
 use cli_services::support::connection::{CliConnection, Target};
+use cli_services::support::dialogue::{self, Dialogue, ReadDialoguesError};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use client::{CallError, api};
+use futures::StreamExt as _;
+use indicatif::{ProgressBar, ProgressStyle};
+use platform::Executor;
+use tokio::time::Instant;
 
-use accounts::{ChannelAccounts};
-use agent_selection::{QueueRequirements};
-use agents::{ReplayAgents};
+use crate::args::ReplayArgs;
+use accounts::ChannelAccounts;
+use agent_selection::QueueRequirements;
+use agents::ReplayAgents;
 use context::{ReplayClients, ReplayContext};
-use player::{DialogueOutcome};
+use player::DialogueOutcome;
 use stats::{ReplayStats, ReplaySummary};
-use crate::args::{ReplayArgs};
 
 /// Maximum number of mismatches to print. All of them are counted.
 const MAX_PRINTED_MISMATCHES: usize = 20;

@@ -4,24 +4,24 @@
 //! overwrite each other. The cluster validates the configuration, except that `check` also works
 //! without one. Errors are printed with their line and column.
 
-mod intents;
-pub(crate) mod whatif;
 mod diff;
 mod history;
+mod intents;
 mod removals;
+pub(crate) mod whatif;
 
-use std::io::{Read as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::args::{ConnectionArgs};
+use cli_services::support::args::ConnectionArgs;
 use cli_services::support::connection::{CliConnection, connect_without_retries};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
 use client::api::{self, ErrorReason};
 use client::{CallError, REQUEST_ID, reason_name};
-use platform::{WallClock as _};
-use platform::real::{SystemClock};
+use platform::WallClock as _;
+use platform::real::SystemClock;
 
 use crate::args::{RemovalArgs, RoutingCommand, RoutingConfigArgs};
 

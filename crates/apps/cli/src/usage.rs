@@ -1,12 +1,12 @@
 //! The parts of an error message that depend on the command tree.
 
-use std::ffi::{OsString};
+use std::ffi::OsString;
 
-use clap::{CommandFactory as _};
+use clap::CommandFactory as _;
 use clap::error::{ContextKind, ContextValue};
 use cli_services::support::error::{CliError, REPEAT};
 
-use crate::args::{Cli};
+use crate::args::Cli;
 
 /// Drops the advice to pass `--request-id` if the command that failed has no such flag.
 pub fn for_command_line(failure: CliError, words: impl Iterator<Item = OsString>) -> CliError {

@@ -2,18 +2,18 @@
 //!
 //! The addresses are probed only after a command has failed without an answer from a node.
 
-use std::sync::{Arc};
+use std::sync::Arc;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
-use cli_services::support::args::{AddrArgs};
-use cli_services::support::connection::{Target};
+use cli_services::support::args::AddrArgs;
+use cli_services::support::connection::Target;
 use cli_services::support::error::{CliError, Exit};
-use futures::future::{join_all};
-use platform::{Network};
-use platform::real::{Tcp};
+use futures::future::join_all;
+use platform::Network;
+use platform::real::Tcp;
 use server::{PortKind, identify_port};
 
-use crate::args::{Cli};
+use crate::args::Cli;
 
 /// The reason codes that a call can fail with when something other than a node's API accepts it.
 const UNEXPLAINED: &[&str] = &["TIMED_OUT", "OUTCOME_UNKNOWN", "INTERNAL"];

@@ -3,12 +3,16 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by suggested commands.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::table::{format_ago, format_duration, new_table, pluralize, render_table};
+use cli_services::support::table::{
+    format_ago, format_duration, new_table, pluralize, render_table,
+};
 use client::api::{self, IdleCause, IneligibleReason, idle_cause};
 
-use crate::conversation::explain::{describe_decision, format_requirement, ineligible_reason_label};
+use crate::conversation::explain::{
+    describe_decision, format_requirement, ineligible_reason_label,
+};
 
 pub async fn run(conn: &CliConnection, agent: String) -> Result<Exit, CliError> {
     conn.show(api::ExplainAgentRequest { agent }, |explanation| {

@@ -3,15 +3,15 @@
 //! Reserve agents who can be called in are listed first, starting with the most rested. Shifts are
 //! defined in the routing configuration, and the `acd` crate handles the end of a shift.
 
-use std::cmp::{Reverse};
+use std::cmp::Reverse;
 
-use cli_services::support::{OutputFormat, date, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, new_table, or_dash, render_table};
-use proto_api::{v1 as api};
+use cli_services::support::{OutputFormat, date, json};
+use proto_api::v1 as api;
 
-use crate::args::{ShiftArgs};
+use crate::args::ShiftArgs;
 
 pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
     let ShiftArgs { at, site, conn } = args;

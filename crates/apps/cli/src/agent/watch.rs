@@ -3,17 +3,17 @@
 //! Each update replaces the previous one on the screen. If updates stop, an error replaces the
 //! stale data. `agent list` covers logged-out agents and agent profiles.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{self, CliError, Exit};
 use cli_services::support::table::{format_clock, format_number, new_table, render_table};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
 use proto_api::v1::{self as api, AgentAvailability};
 
-use crate::queue::{format_load};
-use crate::cluster::status::{with_timeout};
+use crate::cluster::status::with_timeout;
+use crate::queue::format_load;
 
 /// The longest interval between updates from the server when nothing changes.
 const MAX_UPDATE_INTERVAL: Duration = Duration::from_secs(12);

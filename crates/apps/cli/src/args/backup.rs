@@ -1,13 +1,13 @@
 //! Arguments of `antiphon backup`, `antiphon cluster upgrade` and `antiphon cluster bootstrap-secret`.
 
-use std::path::{PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use cli_services::support::args::{ConnectionArgs};
-use cli_services::data::backup::{S3Args};
+use cli_services::data::backup::S3Args;
+use cli_services::support::args::ConnectionArgs;
 use cli_services::{Backups, Parsed};
 
-use super::{NodeConfigArgs};
+use super::NodeConfigArgs;
 
 #[derive(Debug, Args)]
 pub struct BackupArgs {

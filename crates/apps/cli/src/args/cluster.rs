@@ -4,8 +4,8 @@
 //! Irreversible operations require a confirmation or an explicit flag. The arguments of `init` and
 //! `join` are in the parent module.
 
-use std::path::{PathBuf};
-use std::time::{Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use cli_services::support::args::{ConnectionArgs, IdempotencyArgs, parse_duration, parse_reason};

@@ -1,7 +1,7 @@
 //! Arguments of the commands for join tokens and admin tokens.
 
-use std::path::{PathBuf};
-use std::time::{Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use cli_services::support::args::{ConnectionArgs, parse_duration};

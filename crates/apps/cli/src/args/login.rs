@@ -1,7 +1,7 @@
 //! Arguments of the commands that manage the CLI's own credentials.
 
 use clap::{Args, Subcommand};
-use cli_services::support::{OutputFormat};
+use cli_services::support::OutputFormat;
 use cli_services::support::args::{AddrArgs, ConnectionArgs};
 
 #[derive(Debug, Args)]

@@ -2,10 +2,10 @@
 //!
 //! Numeric limits are validated during parsing, so the command can rely on them.
 
-use std::path::{PathBuf};
+use std::path::PathBuf;
 
-use clap::{Args};
-use cli_services::support::args::{ConnectionArgs};
+use clap::Args;
+use cli_services::support::args::ConnectionArgs;
 
 /// The playback speed of recorded conversations.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -2,12 +2,12 @@
 //!
 //! Every command that changes the routing configuration accepts `--yes` for use in scripts.
 
-use std::path::{PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cli_services::support::args::{ConnectionArgs, IdempotencyArgs};
 
-use super::{WhatifArgs};
+use super::WhatifArgs;
 
 #[derive(Debug, Args)]
 pub struct RoutingConfigArgs {

@@ -1,10 +1,10 @@
 //! The flags of `antiphon start`.
 
-use std::path::{PathBuf};
+use std::path::PathBuf;
 
-use clap::{Args};
-use cli_services::support::error::{CliError};
-use admin::cluster_keys::{Invitation};
+use admin::cluster_keys::Invitation;
+use clap::Args;
+use cli_services::support::error::CliError;
 use url::{Host, Url};
 
 #[derive(Debug, Default, Args)]

@@ -3,7 +3,7 @@
 //! Every action requires a reason and can be retried safely with the request ID of an earlier
 //! attempt. The actions are implemented in `queue`, `agent` and `conversation`.
 
-use clap::{Args};
+use clap::Args;
 use cli_services::support::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
 #[derive(Debug, Args)]

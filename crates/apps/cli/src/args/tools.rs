@@ -3,15 +3,15 @@
 //!
 //! Only the commands that take `--addr` need a running cluster.
 
-use std::path::{PathBuf};
-use std::time::{Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use clap_complete::{Shell};
-use cli_services::support::{OutputFormat};
+use clap_complete::Shell;
+use cli_services::support::OutputFormat;
 use cli_services::support::args::{ConnectionArgs, parse_duration};
 
-use super::{NodeConfigArgs};
+use super::NodeConfigArgs;
 
 #[derive(Debug, Args)]
 pub struct CompletionArgs {

@@ -1,12 +1,15 @@
 //! `antiphon cluster address` and `antiphon site set`: the addresses at which the cluster is reached.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use admin::addresses::v1::{Addresses, GetAddressesRequest, RemoveFormerAddressRequest, SetPublicAddressRequest, SetSiteAddressRequest};
+use admin::addresses::v1::{
+    Addresses, GetAddressesRequest, RemoveFormerAddressRequest, SetPublicAddressRequest,
+    SetSiteAddressRequest,
+};
 use cli_services::support::args::{AddrArgs, ConnectionArgs};
 use cli_services::support::connection::{CliConnection, Target};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::output::{sanitize};
+use cli_services::support::output::sanitize;
 
 use crate::args::{AddressArgs, AddressCommand};
 

@@ -4,13 +4,15 @@
 //! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
 //! The cluster decides whether an entry can be skipped.
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::output::{sanitize};
-use cli_services::support::table::{format_duration, format_number, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
+use cli_services::support::output::sanitize;
+use cli_services::support::table::{
+    format_duration, format_number, new_table, or_dash, render_table,
+};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::api;
 
 use crate::args::{CellArgs, CellCommand};
 

@@ -4,14 +4,14 @@
 //! work whenever it changes. A target counts as drained only when its own nodes report that nothing
 //! remains, or its site has been declared down. Interrupting the command does not cancel the drain.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::table::{pluralize};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::table::pluralize;
+use cli_services::support::terminal::Terminal;
 use client::api::{self, drain_target};
-use tokio::time::{Instant};
+use tokio::time::Instant;
 
 use crate::args::{DrainArgs, ResumeArgs};
 

@@ -7,21 +7,21 @@
 mod probe;
 mod record;
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat};
-use cli_services::support::args::{AddrArgs};
+use cli_services::support::OutputFormat;
+use cli_services::support::args::AddrArgs;
 use cli_services::support::connection::{CliConnection, Target};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
 use client::api::{self, GetStatusResponse};
 use client::{CallError, CallErrorKind, Client, Options};
-use platform::{Executor};
+use platform::Executor;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs};
-use crate::local::{ShutdownSignals};
-use probe::{Probes};
+use crate::local::ShutdownSignals;
+use probe::Probes;
 use record::{DrillHistory, DrillRecord, DrillSnapshot, SiteFootprint};
 
 /// Interval between polls of which node leads each Raft group.

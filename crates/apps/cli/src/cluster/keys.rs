@@ -1,15 +1,17 @@
 //! `antiphon token join`, `list` and `revoke`.
 
-use std::path::{Path};
+use std::path::Path;
 
-use cli_services::support::{OutputFormat, date, json};
-use cli_services::support::args::{ConnectionArgs};
-use cli_services::support::connection::{CliConnection};
+use admin::cluster_keys::v1::{
+    CreateJoinTokenRequest, CreateJoinTokenResponse, ListJoinTokensRequest, RevokeJoinTokenRequest,
+};
+use cli_services::support::args::ConnectionArgs;
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{new_table, render_table};
-use admin::cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, ListJoinTokensRequest, RevokeJoinTokenRequest};
-use platform::real::{Threads};
-use server::{JoinTokens};
+use cli_services::support::{OutputFormat, date, json};
+use platform::real::Threads;
+use server::JoinTokens;
 
 use crate::args::{JoinTokenArgs, RevokeTokenArgs};
 

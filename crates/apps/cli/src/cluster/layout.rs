@@ -4,11 +4,11 @@
 //! version number, so it applies exactly what the operator reviewed. The cluster then moves the
 //! voters.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, new_table, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::api::stage_layout_request::{Change};
+use cli_services::support::terminal::Terminal;
+use client::api::stage_layout_request::Change;
 use client::api::{self, CellLayout, GetLayoutResponse};
 use tokio::time::{Duration, Instant, sleep};
 

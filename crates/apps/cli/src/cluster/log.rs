@@ -4,13 +4,13 @@
 //! Each change targets one node by name, so a retry at another address never changes the wrong
 //! node. The node parses the filter and decides which keys can be reloaded.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::table::{format_duration};
-use client::{api};
+use cli_services::support::table::format_duration;
+use cli_services::support::{OutputFormat, json};
+use client::api;
 
 use crate::args::{LogArgs, LogCommand};
 

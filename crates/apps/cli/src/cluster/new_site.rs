@@ -1,20 +1,23 @@
 //! `antiphon site add`, `cancel` and `rename`, and the words for a new site's progress.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::args::{ConnectionArgs};
-use cli_services::support::connection::{CliConnection};
-use cli_services::support::date::{format_timestamp};
+use admin::cluster_keys::v1::{
+    AddSiteRequest, AddSiteResponse, CancelSiteRequest, ListNewSitesRequest, NewSite, NewSiteState,
+    RenameSiteRequest,
+};
+use cli_services::support::args::ConnectionArgs;
+use cli_services::support::connection::CliConnection;
+use cli_services::support::date::format_timestamp;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::output::{sanitize};
+use cli_services::support::output::sanitize;
 use cli_services::support::table::{format_number, pluralize};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
 use client::api::{self, CopyProgress};
-use admin::cluster_keys::v1::{AddSiteRequest, AddSiteResponse, CancelSiteRequest, ListNewSitesRequest, NewSite, NewSiteState, RenameSiteRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::args::{SiteAddArgs, SiteRenameArgs};
-use crate::cluster::status::{with_timeout};
+use crate::cluster::status::with_timeout;
 
 /// How long `status` waits for the new sites. The node asks every other node, and looks up names.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);

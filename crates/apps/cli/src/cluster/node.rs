@@ -4,16 +4,16 @@
 //! each replacement and reports success only after the node has left the cluster. Interrupting the
 //! command does not cancel the removal.
 
-use std::collections::{BTreeSet};
-use std::time::{Duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
-use tokio::time::{Instant};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::api;
+use tokio::time::Instant;
 
 use crate::args::{NodeCommand, NodeRemoveArgs, NodesArgs};
 use crate::cluster::drain::{self, DrainScope};

@@ -1,10 +1,10 @@
 //! `antiphon cluster profile`: changes the cluster's timing profile.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use proto_api::v1::{SetTimingProfileRequest};
+use proto_api::v1::SetTimingProfileRequest;
 
-use crate::args::{ProfileCommand};
+use crate::args::ProfileCommand;
 
 /// Runs `antiphon cluster profile`.
 pub async fn run(command: ProfileCommand) -> Result<Exit, CliError> {

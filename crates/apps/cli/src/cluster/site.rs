@@ -4,20 +4,20 @@
 //! command reports success only after the old nodes have been removed. Draining is implemented in
 //! `drain`.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::args::{AddrArgs};
+use cli_services::support::args::AddrArgs;
 use cli_services::support::connection::{CliConnection, Target};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::table::{or_dash};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
-use tokio::time::{Instant};
+use cli_services::support::table::or_dash;
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::api;
+use tokio::time::Instant;
 
 use crate::args::{SiteCommand, SiteReplaceArgs, SiteRetireArgs, SitesArgs};
 use crate::cluster::drain::{self, DrainScope};
-use crate::cluster::node::{wait_until_removed};
+use crate::cluster::node::wait_until_removed;
 use crate::cluster::{new_site, status};
 
 /// Interval for reading the progress of a retirement.
@@ -29,7 +29,9 @@ pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> 
         SiteCommand::Add(args) => new_site::add(args).await,
         SiteCommand::Cancel { site, conn } => new_site::cancel(site, &conn).await,
         SiteCommand::Rename(args) => new_site::rename(args).await,
-        SiteCommand::Set { site, host, conn } => crate::cluster::address::set_site(site, host, &conn).await,
+        SiteCommand::Set { site, host, conn } => {
+            crate::cluster::address::set_site(site, host, &conn).await
+        }
         SiteCommand::Drain { drain, spread, now } => {
             let spread = if now { Duration::ZERO } else { spread };
             drain::drain(DrainScope::Site, drain, spread, terminal).await

@@ -11,17 +11,17 @@ mod wait;
 
 pub use view::sites;
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
-use client::{CallError};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::CallError;
 use client::api::{self, Health, SiteState};
 
 use crate::args::{StatusArgs, WaitState};
-use crate::cluster::{new_site};
+use crate::cluster::new_site;
 
 /// The interval between refreshes with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

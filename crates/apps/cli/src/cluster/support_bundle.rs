@@ -8,16 +8,16 @@ mod tarball;
 
 use std::path::{Path, PathBuf};
 
-use client::{api};
-use futures::future::{join_all};
-use serde_json::{Value, json};
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{current_user};
+use cli_services::support::terminal::current_user;
+use cli_services::support::{OutputFormat, json};
+use client::api;
+use futures::future::join_all;
+use serde_json::{Value, json};
 
 use self::tarball::{BundleFiles, file_sha256};
-use crate::args::{SupportBundleArgs};
+use crate::args::SupportBundleArgs;
 
 /// A description of the bundle's contents, stored in `meta.json`.
 const CONTENTS_DESCRIPTION: &str = "names of agents, queues, accounts, nodes and sites; addresses; configuration without secrets; \

@@ -1,13 +1,13 @@
 //! `antiphon cluster upgrade`: follows and finalizes a rolling upgrade.
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{new_table, render_table};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
 use proto_api::v1::{FinalizeUpgradeRequest, GetUpgradeRequest, UpgradeState};
 
-use crate::args::{UpgradeCommand};
+use crate::args::UpgradeCommand;
 
 /// Runs `antiphon cluster upgrade`.
 pub async fn run(command: UpgradeCommand, terminal: Terminal) -> Result<Exit, CliError> {

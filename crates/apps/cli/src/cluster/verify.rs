@@ -6,21 +6,23 @@
 
 mod journal;
 
-use std::path::{Path};
-use std::time::{Duration};
+use std::path::Path;
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::table::{format_duration, format_number, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{Operator};
+use cli_services::support::table::{
+    format_duration, format_number, new_table, or_dash, render_table,
+};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::Operator;
 use client::api::{self, replica_verification::State};
 use platform::real::{SystemClock, Threads};
 use platform::{Random, WallClock};
 use server::{CONTROL_NAME, VerifyError, VerifyReport, verify_directory};
 
-use crate::args::{VerifyArgs};
+use crate::args::VerifyArgs;
 
 /// Interval between polls of a running verification.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -4,14 +4,16 @@
 //! Each action prompts for confirmation, sends the request to the cluster, and prints the result.
 //! Read-only commands are in the parent module and in `explain`.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::prefix::{self, ResolveMode};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
-use client::api::supervisor_service_transfer_conversation_request::{Target};
+use cli_services::support::terminal::Terminal;
+use client::api;
+use client::api::supervisor_service_transfer_conversation_request::Target;
 
-use crate::args::{AssignArgs, ConversationActionArgs, ConversationCommand, ConversationMessageArgs, TransferArgs};
+use crate::args::{
+    AssignArgs, ConversationActionArgs, ConversationCommand, ConversationMessageArgs, TransferArgs,
+};
 
 pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {

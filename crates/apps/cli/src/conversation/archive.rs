@@ -4,17 +4,19 @@
 //! omitted because they are corrupt or their cell is unreachable produce a warning and exit code 3.
 //! `conversation show` displays a single conversation, open or archived.
 
-use cli_services::support::{OutputFormat, date, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{self, CliError, Exit};
-use cli_services::support::labels::{state_with_flags};
-use cli_services::support::table::{format_duration, new_table, or_dash, pluralize, render_table, truncate};
-use client::{api};
-use platform::{WallClock};
-use platform::real::{SystemClock};
-use types::time_units::{DAY_MS};
+use cli_services::support::labels::state_with_flags;
+use cli_services::support::table::{
+    format_duration, new_table, or_dash, pluralize, render_table, truncate,
+};
+use cli_services::support::{OutputFormat, date, json};
+use client::api;
+use platform::WallClock;
+use platform::real::SystemClock;
+use types::time_units::DAY_MS;
 
-use crate::args::{SearchArgs};
+use crate::args::SearchArgs;
 
 /// The maximum width of a queue or customer name in the table, in characters.
 const MAX_COLUMN_WIDTH: usize = 24;

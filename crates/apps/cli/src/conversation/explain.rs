@@ -3,10 +3,12 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by the conversation's history and suggested commands.
 
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::labels::{state_label, state_with_flags};
-use cli_services::support::table::{format_ago, format_clock, format_duration, new_table, or_dash, pluralize, render_table};
+use cli_services::support::table::{
+    format_ago, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
+};
 use client::api::{self, ConversationState, IneligibleReason, WaitCause, wait_cause};
 
 use super::{format_attributes, format_author};

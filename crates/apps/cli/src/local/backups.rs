@@ -3,24 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, IsTerminal as _};
-use std::path::{Path};
+use std::path::Path;
 
 use admin::backup::{BackupError, RecoveryKey, Sources, StoredBackup};
-use cli_services::support::{OutputFormat};
-use cli_services::support::args::{ConnectionArgs};
-use cli_services::support::connection::{CliConnection};
-use cli_services::support::date::{format_timestamp};
+use cli_services::data::backup as online;
+use cli_services::support::OutputFormat;
+use cli_services::support::args::ConnectionArgs;
+use cli_services::support::connection::CliConnection;
+use cli_services::support::date::format_timestamp;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::data::{backup as online};
-use server::offline::{MissingFiles};
-use platform::{Env};
-use platform::real::{Threads};
-use server::{NodeError};
+use platform::Env;
+use platform::real::Threads;
+use server::NodeError;
+use server::offline::MissingFiles;
 
 use super::settings::{self, PendingFile};
 use crate::args::{BackupCommand, RestoreArgs, SourceArgs, StoredBackupArgs};
-use crate::permissions::{restrict_data_dir};
-use crate::{run_as_client};
+use crate::permissions::restrict_data_dir;
+use crate::run_as_client;
 
 /// Runs `antiphon backup`.
 pub fn backup(command: BackupCommand) -> Result<Exit, CliError> {

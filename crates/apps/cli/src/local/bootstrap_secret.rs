@@ -1,9 +1,9 @@
 //! `antiphon cluster bootstrap-secret`: generates a cluster's keys and reusable join tokens offline.
 
+use admin::cluster_keys::v1::CreateJoinTokenRequest;
 use cli_services::support::error::{CliError, Exit};
-use admin::cluster_keys::v1::{CreateJoinTokenRequest};
-use platform::real::{Threads};
-use server::{BootstrapSecret};
+use platform::real::Threads;
+use server::BootstrapSecret;
 
 use crate::args::{BootstrapSecretArgs, SecretFormat};
 

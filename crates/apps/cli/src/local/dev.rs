@@ -5,18 +5,18 @@
 //! traffic come from `demo`.
 
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
-use platform::config::{Config};
-use platform::{Env};
-use platform::real::{Threads};
-use server::{ProcessHandles};
-use server::dev::{DevCluster, DevOptions, SITES};
+use cli_services::support::terminal::Terminal;
+use platform::Env;
+use platform::config::Config;
+use platform::real::Threads;
 use platform::telemetry::log::{LogContext, LogHandles};
+use server::ProcessHandles;
+use server::dev::{DevCluster, DevOptions, SITES};
 
-use crate::args::{DevArgs};
+use crate::args::DevArgs;
 use crate::local::process::{self, ShutdownSignals};
 use crate::local::{node_failure, settings};
-use crate::permissions::{restrict_data_dir};
+use crate::permissions::restrict_data_dir;
 
 pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let mut config = Config::default();

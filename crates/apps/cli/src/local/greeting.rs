@@ -1,14 +1,14 @@
 //! What `antiphon start` tells the operator while the node comes up.
 
-use std::{io};
-use std::time::{Duration};
+use std::io;
+use std::time::Duration;
 
 use admin::cluster_keys::v1::{ListNewSitesRequest, NewSiteState};
-use platform::config::{ApiTlsMode};
-use server::{Node};
+use platform::config::ApiTlsMode;
+use server::Node;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{new_site};
+use crate::cluster::new_site;
 
 /// Interval between attempts to read whether there is an admin, while the node elects its leaders.
 const LEADER_POLL: Duration = Duration::from_millis(200);

@@ -3,20 +3,20 @@
 //! Every check runs and is reported, even if an earlier one fails, and no check changes anything.
 //! `settings` loads the configuration, and `status` diagnoses running nodes.
 
-use std::net::{SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::{OutputFormat};
+use cli_services::support::OutputFormat;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{new_table, render_table};
-use cli_services::support::terminal::{Terminal};
-use platform::config::{Config};
-use platform::{Env};
-use platform::real::{Threads};
+use cli_services::support::terminal::Terminal;
+use platform::Env;
+use platform::config::Config;
+use platform::real::Threads;
 use tokio::time::{Instant, timeout};
 
-use crate::args::{PreflightArgs};
+use crate::args::PreflightArgs;
 use crate::local::{has_peers, process, settings};
 
 /// Connection timeout, long enough for a peer on another continent.

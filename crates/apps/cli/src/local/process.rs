@@ -3,25 +3,25 @@
 //! The first SIGTERM or SIGINT drains the node and exits with status 0. A second one exits
 //! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
-use std::io::{IsTerminal as _};
-use std::os::unix::process::{CommandExt as _};
-use std::path::{Path};
-use std::process::{Command};
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::io::IsTerminal as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
 use cli_services::support::error::{CliError, Exit};
 use platform::config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
-use platform::{Env, Executor};
-use sd_notify::{NotifyState};
-use server::{Node, NodeError, ProcessHandles};
 use platform::telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
+use platform::{Env, Executor};
+use sd_notify::NotifyState;
+use server::{Node, NodeError, ProcessHandles};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::local::{run_failure, pause, systemd};
 use crate::local::settings::{self, ConfigLayers};
-use crate::permissions::{restrict_data_dir};
+use crate::local::{pause, run_failure, systemd};
+use crate::permissions::restrict_data_dir;
 
 /// How long to wait for remaining tasks after a node shuts down.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);

@@ -2,20 +2,20 @@
 //!
 //! It is `antiphon recover` with a check that the first site is gone, on a node that may be running.
 
-use std::path::{Path};
-use std::time::{Duration};
+use std::path::Path;
+use std::time::Duration;
 
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
-use platform::{Env};
-use platform::real::{Threads};
-use server::{TwoSites};
-use tokio::time::{timeout};
+use cli_services::support::terminal::Terminal;
+use platform::Env;
+use platform::real::Threads;
+use server::TwoSites;
+use tokio::time::timeout;
 
-use super::pause::{Pause};
+use super::pause::Pause;
 use super::recover::{Plan, become_owner};
-use super::{settings};
-use crate::args::{RecoverArgs};
+use super::settings;
+use crate::args::RecoverArgs;
 
 /// How long a running node may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);

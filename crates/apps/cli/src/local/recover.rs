@@ -3,21 +3,21 @@
 //! The command reports, for each Raft group and for the files, what survives and what is lost. It changes
 //! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
 
-use std::os::unix::fs::{MetadataExt as _};
-use std::os::unix::process::{CommandExt as _};
-use std::path::{Path};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 
-use cli_services::support::{date};
+use cli_services::support::date;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, new_table, render_table};
-use platform::config::{Config};
-use server::offline::{MissingFiles};
-use platform::{Env};
-use platform::real::{Threads};
+use platform::Env;
+use platform::config::Config;
+use platform::real::Threads;
+use server::offline::MissingFiles;
 use server::{CONTROL_NAME, NodeError, RecoverError, Recovered, RecoveryPlan, VerifyError};
 
 use super::{backups, settings};
-use crate::args::{RecoverArgs};
+use crate::args::RecoverArgs;
 
 /// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
 /// be lost and returns a refusal.

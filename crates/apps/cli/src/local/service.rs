@@ -7,14 +7,14 @@
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::os::unix::process::{CommandExt as _};
-use std::path::{Path};
-use std::process::{Command};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
 
 use cli_services::support::error::{CliError, Exit};
-use server::{Node};
+use server::Node;
 
-use crate::local::{greeting};
+use crate::local::greeting;
 
 /// The directory of the file that the unit passes to `antiphon serve`. It belongs to the service's user.
 pub const CONFIG_DIR: &str = "/etc/antiphon";

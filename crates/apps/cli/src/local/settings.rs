@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use cli_services::support::error::{CliError, Exit};
 use platform::config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
-use tempfile::{NamedTempFile};
+use tempfile::NamedTempFile;
 
-use crate::args::{NodeConfigArgs};
+use crate::args::NodeConfigArgs;
 
 /// The configuration file used when `--config` is not given.
 pub(super) const CONFIG_FILE: &str = "antiphon.toml";
@@ -303,9 +303,9 @@ impl PendingFile {
 /// start.
 fn warn_unsaved_flags(path: &Path, layered: &LayeredConfig) {
     let values = layered.values();
-    let flags = values
-        .iter()
-        .filter(|(key, _, origin)| *origin == ConfigOrigin::Flag && key != platform::config::JOIN_TOKEN_KEY);
+    let flags = values.iter().filter(|(key, _, origin)| {
+        *origin == ConfigOrigin::Flag && key != platform::config::JOIN_TOKEN_KEY
+    });
     for (key, value, _) in flags {
         eprintln!(
             "note: {key} = {value} was set by a flag and is not saved; the existing file {} was not changed",

@@ -8,17 +8,17 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::process::{parent_id};
+use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 
+use admin::cluster_keys::Invitation;
 use cli_services::support::error::{CliError, Exit};
-use admin::cluster_keys::{Invitation};
+use platform::Env;
 use platform::config::{Config, ConfigOrigin, LayeredConfig};
-use platform::{Env};
-use platform::real::{Threads};
+use platform::real::Threads;
 use rustix::net::{AddressFamily, SocketType, socket, sockopt};
 use server::{InitOptions, JoinTokens, NodeError};
-use tempfile::{NamedTempFile};
+use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
 
 use crate::args::{NodeConfigArgs, StartArgs};

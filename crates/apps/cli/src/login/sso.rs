@@ -1,20 +1,20 @@
 //! Single sign-on from the command line, with a redirect to a loopback port (RFC 8252).
 
-use std::collections::{BTreeMap};
-use std::{io};
+use std::collections::BTreeMap;
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::{Duration};
+use std::time::Duration;
 
 use auth::v1::{FinishSsoRequest, StartSsoRequest};
-use cli_services::support::contexts::{Token};
+use cli_services::support::contexts::Token;
 use cli_services::support::error::{CliError, Exit};
-use client::{Client};
-use platform::real::{Tcp};
+use client::Client;
+use platform::real::Tcp;
 use platform::{BoxConn, Listener, Network as _};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::time::{timeout};
+use tokio::time::timeout;
 
-use super::{Session};
+use super::Session;
 
 /// How long the user has to sign in with the provider.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(300);

@@ -7,17 +7,17 @@
 //!
 //! An agent hands each conversation to its dialogue's `player`, which sends the agent's messages.
 
-use std::collections::{BTreeMap};
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use client::api::{self, agent_session_request::Request};
 use client::{AgentLogin, AgentSessionHandle, Client};
-use parking_lot::{Mutex};
-use platform::{Executor, Task};
 use demo::scripted::{AgentScript, Assignment, ScriptedAgent};
-use tokio::sync::{watch};
-use tokio::time::{sleep};
+use parking_lot::Mutex;
+use platform::{Executor, Task};
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The prefix of replayed customers' IDs. A conversation whose customer has this prefix but is not

@@ -4,21 +4,21 @@
 //! third. Each client fails over to the other nodes. `player` plays a single dialogue.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration};
+use std::time::Duration;
 
-use anyhow::{Context as _};
+use anyhow::Context as _;
 use cli_services::support::connection::{Target, host_and_port};
-use cli_services::support::error::{CliError};
+use cli_services::support::error::CliError;
 use client::api::{self, ErrorReason};
 use client::{CallError, Client, Options, RETRY_FOR_MAX, Transcript};
-use indicatif::{ProgressBar};
+use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep};
 
-use super::accounts::{ChannelAccounts};
+use super::accounts::ChannelAccounts;
 use super::agents::{CUSTOMER_PREFIX, ReplayAgents};
 use super::player::{PROGRESS_TIMEOUT, RETRY_DELAY};
-use super::stats::{ReplayStats};
-use crate::args::{ReplaySpeed};
+use super::stats::ReplayStats;
+use crate::args::ReplaySpeed;
 
 /// Simulated typing speed, in characters per second.
 const TYPING_CHARS_PER_S: f64 = 5.0;

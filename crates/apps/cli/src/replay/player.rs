@@ -6,22 +6,22 @@
 //! Retries reuse the request ID as long as the sender is the same. If the assignee changes while a
 //! reply's outcome is unknown, the transcript is checked before the new assignee resends it.
 
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use cli_services::support::dialogue::{Dialogue, Speaker, Turn};
-use client::{CallError};
-use client::api::agent_session_request::{Request};
-use client::api::transcript_item::{Content};
+use client::CallError;
+use client::api::agent_session_request::Request;
+use client::api::transcript_item::Content;
 use client::api::{self, ErrorReason};
-use demo::scripted::{ScriptedCustomer};
-use tokio::sync::{watch};
+use demo::scripted::ScriptedCustomer;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::agents::{Assignee, log_failure};
 use super::context::{ReplayContext, pause_before, retry};
-use super::verify::{SentMessage};
+use super::verify::SentMessage;
 
 /// How long a dialogue may go without progress. This is enough for two rolling restarts of three
 /// nodes.

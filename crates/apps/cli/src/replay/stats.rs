@@ -2,10 +2,10 @@
 //!
 //! The JSON keys are stable. `player` takes the measurements, and `verify` finds the mismatches.
 
-use std::time::{Duration};
+use std::time::Duration;
 
 use cli_services::support::latency::{LatencyHistogram, Percentiles};
-use serde::{Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 /// The measurements collected while a replay runs.

@@ -4,7 +4,7 @@
 //! its acknowledgment. Each mismatch is reported as one line. The parent module reads the
 //! transcripts.
 
-use cli_services::support::dialogue::{Speaker};
+use cli_services::support::dialogue::Speaker;
 use client::api::{self, author, transcript_item};
 
 /// A message that was sent and acknowledged.

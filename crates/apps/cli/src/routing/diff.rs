@@ -3,13 +3,13 @@
 //! The cluster computes the differences, and this module prints them to stdout in the syntax of
 //! `routing.toml`. The exit code is 0 only if no setting would change.
 
-use std::path::{Path};
+use std::path::Path;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::output::{sanitize};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::output::sanitize;
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
 use client::api::{self, DifferenceKind};
 
 use super::{read, validation_failure};

@@ -3,17 +3,20 @@
 //! A revert shows its changes before prompting, requires the expected version to be active, and
 //! creates a new version. The cluster decides how many versions to retain.
 
-use std::path::{Path};
+use std::path::Path;
 
-use cli_services::support::{OutputFormat, json};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, new_table, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, json};
+use client::api;
 
-use super::{diff, format_validation_error, not_adopted_error, print_changes, removals, update_error, version_not_found};
-use crate::args::{RemovalArgs};
+use super::{
+    diff, format_validation_error, not_adopted_error, print_changes, removals, update_error,
+    version_not_found,
+};
+use crate::args::RemovalArgs;
 
 /// Lists the retained versions, newest first.
 pub async fn history(conn: &CliConnection) -> Result<Exit, CliError> {

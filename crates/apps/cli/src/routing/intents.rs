@@ -3,17 +3,17 @@
 //! A fifth of the example phrases is held out as a test set, so no result is measured on training
 //! data. Training and classification are in the `classifier` crate.
 
-use std::path::{Path};
+use std::path::Path;
 
 use classifier::{Accuracy, Evaluation, TrainError, parse_training_csv};
-use cli_services::support::{OutputFormat};
-use cli_services::support::connection::{CliConnection};
+use cli_services::support::OutputFormat;
+use cli_services::support::connection::CliConnection;
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_number, format_percent, new_table, render_table};
-use client::{api};
+use client::api;
 
 use crate::args::{EvaluateArgs, IntentsArgs, IntentsCommand};
-use crate::routing::{read};
+use crate::routing::read;
 
 /// The values of `min_confidence`, the confidence below which a predicted intent is ignored, for
 /// which accuracy is reported. They are in thousandths, and 0 accepts every prediction.

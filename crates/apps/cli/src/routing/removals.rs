@@ -1,9 +1,9 @@
 //! Asks about what a new routing configuration removes: agents, and queues that have tickets.
 
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::output::{sanitize};
+use cli_services::support::output::sanitize;
 use cli_services::support::terminal::{Terminal, read_line};
-use client::{api};
+use client::api;
 
 /// The number of removed agents that a message names.
 const NAMED_AGENTS_MAX: usize = 10;

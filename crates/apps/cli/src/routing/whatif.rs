@@ -10,27 +10,31 @@
 mod html;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Range};
-use std::path::{PathBuf};
+use std::ops::Range;
+use std::path::PathBuf;
 
-use cli_services::support::{OutputFormat, date};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::progress::{ProgressLine};
-use cli_services::support::table::{format_clock, format_number, format_percent, new_table, pluralize, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
-use platform::{WallClock};
+use cli_services::support::progress::ProgressLine;
+use cli_services::support::table::{
+    format_clock, format_number, format_percent, new_table, pluralize, render_table,
+};
+use cli_services::support::terminal::Terminal;
+use cli_services::support::{OutputFormat, date};
+use client::api;
+use platform::WallClock;
 use platform::real::{SystemClock, Threads};
 use server::{DataDirectory, VerifyError};
-use types::time_units::{HOUR_MS};
-use whatif::analysis::{QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config};
+use types::time_units::HOUR_MS;
+use whatif::analysis::{
+    QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config,
+};
 use whatif::recording::{BackupRecorder, CoverageError, Recorder, assign_cells_to_directories};
-use whatif::simulator::{CellLatency};
+use whatif::simulator::CellLatency;
 
 use crate::args::{SourceArgs, StoredBackupArgs, WhatifArgs};
-use crate::queue::{format_service_level};
-use crate::{local};
-use crate::cluster::{verify};
+use crate::cluster::verify;
+use crate::local;
+use crate::queue::format_service_level;
 
 /// The headline above the differences between the baseline and the actual history.
 const UNRELIABLE: &str =
@@ -137,7 +141,8 @@ fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, Cli
     production.block_on(async {
         let env = production.env();
         let backup = local::backups::open(&env, &stored).await?;
-        let cells = server::offline::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
+        let cells =
+            server::offline::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
         let mut recorder = BackupRecorder::new(recorder, &cells, backup.summary().started_wall_ms);
         let from_ms = recorder.earliest_close_ms();
         server::offline::read_backup_archive(&env, scratch.path(), &backup, from_ms, &mut |one| {

@@ -5,16 +5,16 @@
 //! sites, at most four times per second on each. After the drill, the earlier transcripts are
 //! compared item by item, ignoring display names. `record` turns the results into a report.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::latency::{LatencyHistogram};
-use client::api::conversation_change::{Kind as ChangeKind};
-use client::api::transcript_item::{Content};
+use cli_services::support::latency::LatencyHistogram;
+use client::api::conversation_change::Kind as ChangeKind;
+use client::api::transcript_item::Content;
 use client::api::{self, TranscriptItem};
 use client::{CallError, CallErrorKind, Client};
-use futures::future::{join_all};
+use futures::future::join_all;
 use platform::{Executor, Task};
-use tokio::sync::{watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// Maximum number of conversations to probe.

@@ -3,19 +3,19 @@
 //! Each drill is stored as one JSON line in a local file. If the file cannot be read or written,
 //! the drill still succeeds without the comparison. The measurements come from `probe`.
 
-use std::collections::{BTreeSet};
-use std::io::{Write as _};
-use std::path::{PathBuf};
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::path::PathBuf;
 
-use cli_services::support::{date};
+use cli_services::support::date;
 use cli_services::support::error::{self, CliError};
-use cli_services::support::latency::{Percentiles};
+use cli_services::support::latency::Percentiles;
 use cli_services::support::table::{format_clock, new_table, or_dash, render_table};
-use client::{Client};
+use client::Client;
 use client::api::{self, ConversationState, DrillView, GetStatusResponse};
 use serde::{Deserialize, Serialize};
 
-use super::probe::{ProbeResults};
+use super::probe::ProbeResults;
 
 /// The cells and agents that depend on a site.
 #[derive(Debug, Default)]

@@ -10,19 +10,19 @@ mod probe;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
 use admin::addresses::v1::{Addresses, GetAddressesRequest, SiteAddress};
-use files::v1::{CreateUploadCheckRequest};
-use cli_services::support::args::{AddrArgs};
+use cli_services::support::args::AddrArgs;
 use cli_services::support::connection::{CliConnection, Target};
 use cli_services::support::error::{CliError, Exit};
-use cli_services::support::terminal::{Terminal};
-use client::api::{GetStatusRequest};
-use futures::future::{join_all};
-use reqwest::{Certificate};
+use cli_services::support::terminal::Terminal;
+use client::api::GetStatusRequest;
+use files::v1::CreateUploadCheckRequest;
+use futures::future::join_all;
+use reqwest::Certificate;
 
-use self::probe::{Probe};
+use self::probe::Probe;
 use self::report::{Check, Finding, Verdict};
 
 /// What the cluster says about itself, to compare with what the addresses lead to.

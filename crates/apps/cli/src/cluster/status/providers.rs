@@ -1,12 +1,12 @@
 //! The health of the channel accounts in `antiphon status`.
 
-use std::time::{Duration};
+use std::time::Duration;
 
 use channels::v1::{ChannelHealth, ListChannelsRequest, ListChannelsResponse};
-use cli_services::support::connection::{CliConnection};
-use cli_services::support::table::{pluralize};
-use cli_services::support::terminal::{Terminal};
-use cli_services::{channel};
+use cli_services::channel;
+use cli_services::support::connection::CliConnection;
+use cli_services::support::table::pluralize;
+use cli_services::support::terminal::Terminal;
 
 /// How long `status` waits for details that it can do without.
 pub const TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,9 +4,11 @@
 //! Both show size, age and retention limits in the same format, even when they are empty. The
 //! `archive` module searches archives, and `verify` reads journals.
 
-use cli_services::support::table::{format_days_ago, format_number, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
-use client::{api};
+use cli_services::support::table::{
+    format_days_ago, format_number, new_table, or_dash, render_table,
+};
+use cli_services::support::terminal::Terminal;
+use client::api;
 
 /// Formats the SIZE, OLDEST and RETENTION columns.
 fn retention_columns(bytes: u64, oldest_day: u32, days: u32, gib: u32, now_ms: u64) -> [String; 3] {

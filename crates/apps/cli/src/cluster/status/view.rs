@@ -4,16 +4,19 @@
 //! shown, and the other sections only with `--verbose` or if they have a problem. The NEXT STEPS
 //! section appears only if the cluster suggests an action.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 
-use cli_services::support::{date};
-use cli_services::support::output::{sanitize};
-use cli_services::support::table::{format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize, render_table, truncate};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::date;
+use cli_services::support::output::sanitize;
+use cli_services::support::table::{
+    format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize,
+    render_table, truncate,
+};
+use cli_services::support::terminal::Terminal;
 use client::api::{self, Health};
 
-use super::{retention};
-use crate::{queue};
+use super::retention;
+use crate::queue;
 
 /// The number of leading characters of the cluster ID to show.
 const ID_CHARS: usize = 8;

@@ -5,11 +5,11 @@
 //! Leadership need not be back at the home sites: that can take an operator's decision, and it does
 //! not affect fault tolerance. Neither do the problems of channels, backups and webhooks.
 
-use std::time::{Duration};
+use std::time::Duration;
 
 use cli_services::support::error::{CliError, Exit};
 use cli_services::support::table::{format_duration, pluralize};
-use client::{CallError};
+use client::CallError;
 use client::api::{self, ErrorReason};
 use tokio::time::{Instant, sleep, timeout_at};
 

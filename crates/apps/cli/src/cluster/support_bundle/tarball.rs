@@ -4,14 +4,14 @@
 //! prevent path traversal, and only the owner can read the bundle. The parent module collects the
 //! contents.
 
-use std::fs::{File};
+use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _};
-use std::path::{Path};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 
 use cli_services::support::error::{CliError, Exit};
-use flate2::{Compression};
-use flate2::write::{GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
 /// The top-level directory inside the archive.

@@ -3,12 +3,14 @@
 //! Each violation is reported with its group, entry and file position. Any gap between the journal
 //! and the log is reported too. The `verify` crate reads the journal.
 
-use cli_services::support::error::{CliError};
-use cli_services::support::table::{format_days_ago, format_number, new_table, or_dash, render_table};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::error::CliError;
+use cli_services::support::table::{
+    format_days_ago, format_number, new_table, or_dash, render_table,
+};
+use cli_services::support::terminal::Terminal;
 use server::{JournalReport, JournalViolation};
 
-use super::{group_name};
+use super::group_name;
 
 /// Maximum number of audit journal violations in the text output. The JSON output lists every
 /// violation that the report describes individually.

@@ -2,9 +2,9 @@
 //!
 //! Invariant: all text that comes from the data or the configuration passes through `escape`.
 
-use std::collections::{BTreeSet};
+use std::collections::BTreeSet;
 
-use cli_services::support::date::{format_timestamp};
+use cli_services::support::date::format_timestamp;
 use cli_services::support::table::{format_clock, format_number, format_percent};
 use whatif::analysis::{RunSummary, TimeSlice, WhatIfReport};
 

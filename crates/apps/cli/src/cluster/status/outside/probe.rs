@@ -1,19 +1,19 @@
 //! The requests with which `antiphon status --outside` tests one DNS record of an address.
 
-use std::collections::{BTreeSet};
-use std::error::{Error};
-use std::{io};
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration};
+use std::time::Duration;
 
-use cli_services::support::table::{format_duration};
+use cli_services::support::table::format_duration;
+use platform::WallClock as _;
 use platform::outbound::http::{read_body, root_cause};
-use platform::{WallClock as _};
-use platform::real::{SystemClock};
+use platform::real::SystemClock;
 use reqwest::header::{ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_LENGTH};
-use reqwest::tls::{TlsInfo};
+use reqwest::tls::TlsInfo;
 use reqwest::{Certificate, Client, Method, Response, StatusCode, Url, Version};
-use serde::{Deserialize};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout};
 
 use super::report::{Check, Finding, Verdict};

@@ -1,11 +1,11 @@
 //! The findings of `antiphon status --outside`, as a table or as JSON.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
-use cli_services::support::{OutputFormat};
-use cli_services::support::error::{Exit};
+use cli_services::support::OutputFormat;
+use cli_services::support::error::Exit;
 use cli_services::support::table::{new_table, pluralize, render_table};
-use cli_services::support::terminal::{Terminal};
+use cli_services::support::terminal::Terminal;
 use serde_json::{Value, json};
 
 use crate::local::{CheckOutcome, outcome_cell, outcome_word};
