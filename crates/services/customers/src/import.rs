@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use csv::StringRecord;
 use futures::stream::{self, StreamExt as _};
+use kit::address_form::{ROUNDED_NUMBER, is_rounded_number};
 use kit::{Address, CONTROL_GROUP, Transaction};
 use ports::requests::errors::{field_invalid, is_transient};
 use ports::requests::validate;
@@ -32,6 +33,14 @@ struct Row {
     details: Details,
 }
 
+/// A file whose header is valid.
+struct Parsed {
+    header: StringRecord,
+    rows: Vec<Row>,
+    /// The problems of the other rows.
+    errors: Vec<v1::ImportError>,
+}
+
 /// A part of a CSV file that fits in one `ImportCustomers` call.
 #[derive(Debug, Default)]
 pub struct ImportBatch {
@@ -50,7 +59,8 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 /// # Errors
 /// Returns the first 200 problems that can be found without the cluster.
 pub fn split_import(csv: &str, rows_max: usize) -> Result<Vec<ImportBatch>, Vec<v1::ImportError>> {
-    let (header, rows) = parse(csv)?;
+    let Parsed { header, rows, errors } = parse(csv)?;
+    let rows = distinct(rows, errors)?;
     let mut batches: Vec<ImportBatch> = Vec::new();
     for row in rows {
         let has_room =
@@ -77,7 +87,7 @@ fn error(line: u32, message: impl Into<String>) -> v1::ImportError {
     v1::ImportError { line, message }
 }
 
-fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
+fn parse(csv: &str) -> Result<Parsed, Vec<v1::ImportError>> {
     // The parser's line numbers lag by one after a carriage return.
     let csv = csv.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut builder = csv::ReaderBuilder::new();
@@ -99,7 +109,7 @@ fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
             break;
         }
     }
-    Ok((header, distinct(rows, errors)?))
+    Ok(Parsed { header, rows, errors })
 }
 
 /// Returns the rows, unless there are `errors` or a row repeats an identity of an earlier one.
@@ -118,9 +128,9 @@ fn distinct(
     if errors.is_empty() { Ok(rows) } else { Err(errors) }
 }
 
-/// Gives the identities of the rows the form of their accounts.
-async fn convert(service: &Service, mut rows: Vec<Row>) -> Result<Vec<Row>, Vec<v1::ImportError>> {
-    let mut errors = Vec::new();
+/// Gives the identities of the rows the form of their accounts. Only addresses can then repeat.
+async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::ImportError>> {
+    let Parsed { mut rows, mut errors, .. } = parsed;
     for row in &mut rows {
         for Address { account, customer } in std::mem::take(&mut row.identities) {
             let column = format!("identity.{account}");
@@ -162,6 +172,10 @@ fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<R
     for (column, cell) in header.iter().zip(&record).filter(|field| !field.1.is_empty()) {
         let text = cell.to_owned();
         match column.split_once('.').unwrap_or((column, "")) {
+            // Rounding makes the numbers of different people equal, which is not a repeat.
+            ("identity", _) if is_rounded_number(cell) => {
+                return Err(field_invalid(column, ROUNDED_NUMBER));
+            }
             ("identity", account) => identities.push(address(account, cell)?),
             ("field", name) => drop(details.fields.insert(name.to_owned(), text)),
             ("tags", _) => details.tags = cell.split(';').map(str::to_owned).collect(),
@@ -218,7 +232,7 @@ async fn import_rows(
 ) -> Result<v1::ImportCustomersResponse, Refusal> {
     let failed = |errors| v1::ImportCustomersResponse { errors, ..Default::default() };
     let rows = match parse(&request.csv) {
-        Ok((_, rows)) if rows.len() <= ROWS_MAX => convert(service, rows).await,
+        Ok(parsed) if parsed.rows.len() <= ROWS_MAX => convert(service, parsed).await,
         Ok(_) => return Err(field_invalid("csv", format!("has over {ROWS_MAX} rows"))),
         Err(errors) => Err(errors),
     };

@@ -19,6 +19,10 @@ use crate::mail_fields::is_address;
 /// What Twilio puts before an address on WhatsApp.
 pub const TWILIO_WHATSAPP: &str = "whatsapp:";
 
+/// What is wrong with a text for which [`is_rounded_number`] is true.
+pub const ROUNDED_NUMBER: &str =
+    "is a number that a spreadsheet has rounded; format the column as text";
+
 /// The length of a number with its country code (ITU-T E.164).
 const DIGITS: RangeInclusive<usize> = 7..=15;
 
@@ -82,7 +86,7 @@ impl AddressForm {
 
     async fn parse_exact(self, pool: &Compute, given: &str) -> Result<String, &'static str> {
         if is_rounded_number(given) {
-            return Err("is a number that a spreadsheet has rounded; format the column as text");
+            return Err(ROUNDED_NUMBER);
         }
         let text = given.trim_ascii();
         match self {

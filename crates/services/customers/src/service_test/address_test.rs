@@ -55,6 +55,15 @@ async fn gold_profile_is_the_customer_who_writes_on_whatsapp_and_is_erased_with_
 }
 
 #[tokio::test(start_paused = true)]
+async fn equal_texts_that_are_no_address_are_not_reported_as_repeats() {
+    let fixture = with_messengers();
+    let csv = "identity.twilio-us,identity.mail-de\n4.47701E+11,\n,n/a\n,n/a\n4.47701E+11,\n";
+    let errors = fixture.import(csv).await.errors;
+    assert_eq!(Vec::from_iter(errors.iter().map(|error| error.line)), [2, 3, 4, 5]);
+    assert!(errors.iter().all(|error| !error.message.contains("repeats")), "{errors:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn import_refuses_what_is_no_address_and_names_the_line() {
     let fixture = with_messengers();
     for (account, valid, invalid, problem) in [
