@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::slice;
 
+use futures::future::join_all;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
     Address, AddressHolder, DataSubject, Entity, GivenAddress as _, Next, Order, PersonalData,
@@ -33,6 +34,8 @@ use crate::{Service, Shared};
 
 /// The number of envelopes or copied entries that one transaction erases.
 const ERASED_PER_COMMIT: u32 = 100;
+/// The tickets that an erasure deletes concurrently. Each takes a round trip between sites.
+const ERASED_AT_ONCE: u32 = 32;
 
 pub(crate) struct Lifecycle(pub(crate) Shared);
 
@@ -164,6 +167,22 @@ impl Service {
         writes.require_unchanged(found);
         crate::integration::deletions::delete(&self.context, cell, &id, &mut writes).await?;
         store.commit(cell, writes).await.map(drop)
+    }
+
+    /// Deletes an identity's tickets in a cell. One that has changed meanwhile is found again.
+    async fn erase_tickets(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
+        let scan = Scan { limit: ERASED_AT_ONCE, ..tickets_of(&subject.identity) };
+        loop {
+            let tickets = self.context.store.scan::<TicketRecord>(cell, scan.clone()).await?.items;
+            if tickets.is_empty() {
+                return Ok(());
+            }
+            let mut deletions = Vec::new();
+            for found in &tickets {
+                deletions.push(self.delete(cell, found, true));
+            }
+            join_all(deletions).await.into_iter().collect::<Result<(), Refusal>>()?;
+        }
     }
 
     async fn erase_envelopes(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
@@ -396,12 +415,9 @@ impl PersonalData for Service {
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
         let key = customer_key(&subject.identity);
-        let first = Scan { limit: 1, ..tickets_of(&subject.identity) };
         for cell in store.cells() {
             self.erase_envelopes(cell, subject).await?;
-            while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
-                self.delete(cell, &found, true).await?;
-            }
+            self.erase_tickets(cell, subject).await?;
             let mut writes = Transaction::default();
             if store.get::<Payouts>(cell, &key).await?.is_some() {
                 writes.delete::<Payouts>(&key);
