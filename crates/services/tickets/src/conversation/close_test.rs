@@ -14,7 +14,65 @@ use crate::v1::GetTicketRequest;
 ///
 /// A cell has the status, then `*` if the customer awaits a reply, and `>` if a new conversation
 /// offers the ticket again. A `-` means that there is no ticket.
+///
+/// The fixture has one call for all conversations. After an answered call, a new conversation
+/// therefore counts as answered too, and ends the wait.
 const OUTCOMES: &str = "
+channel   last      unread    Customer  Agent     Reader    Bot       Timer     Service   Ticket    Reply
+Chat      Customer  Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Chat      Customer  Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Chat      Customer  All       New       Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Chat      Agent     Nothing   Resolved  Resolved  Resolved  Pending   Pending   Open      Open      Resolved
+Chat      Agent     Latest    Open*     Open*>    Resolved  Open*>    Open*>    Open*     Open*>    Open*>
+Chat      Agent     All       Resolved  Resolved  Resolved  Pending   Pending   Open      Open>     Resolved
+Chat      Bot       Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Chat      Bot       Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Chat      Bot       All       Resolved  Resolved  Resolved  Resolved  Resolved  New*      New*>     Resolved
+Offline   Customer  Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Offline   Customer  Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Offline   Customer  All       New       Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Offline   Agent     Nothing   Resolved  Resolved  Resolved  Open      Open      Open      Open      Resolved
+Offline   Agent     Latest    Open*     Open*>    Resolved  Open*>    Open*>    Open*     Open*>    Open*>
+Offline   Agent     All       Resolved  Resolved  Resolved  Open>     Open>     Open      Open>     Resolved
+Offline   Bot       Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Offline   Bot       Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Offline   Bot       All       Resolved  Resolved  Resolved  Resolved  Resolved  New*      New*>     Resolved
+Messenger Customer  Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Messenger Customer  Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Messenger Customer  All       New       Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Messenger Agent     Nothing   Resolved  Resolved  Resolved  Open      Open      Open      Open      Resolved
+Messenger Agent     Latest    Open*     Open*>    Resolved  Open*>    Open*>    Open*     Open*>    Open*>
+Messenger Agent     All       Resolved  Resolved  Resolved  Open>     Open>     Open      Open>     Resolved
+Messenger Bot       Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     Resolved
+Messenger Bot       Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Messenger Bot       All       Resolved  Resolved  Resolved  Resolved  Resolved  New*      New*>     Resolved
+Mail      Customer  Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     New*>
+Mail      Customer  Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Mail      Customer  All       New       Resolved  Resolved  New*>     New*>     New*      New*>     New*>
+Mail      Agent     Nothing   Resolved  Resolved  Resolved  Open      Open      Open      Open      Open
+Mail      Agent     Latest    Open*     Open*>    Resolved  Open*>    Open*>    Open*     Open*>    Open*>
+Mail      Agent     All       Resolved  Resolved  Resolved  Open>     Open>     Open      Open>     Open>
+Mail      Bot       Nothing   Resolved  Resolved  Resolved  New*>     New*>     New*      New*>     New*>
+Mail      Bot       Latest    New*      New*>     Resolved  New*>     New*>     New*      New*>     New*>
+Mail      Bot       All       Resolved  Resolved  Resolved  Resolved  Resolved  New*      New*>     New*>
+Call      Customer  Nothing   Resolved  Resolved  Resolved  Resolved  Resolved  Resolved  Open      Resolved
+Call      Customer  Latest    Open*     Open*     Open*     Open*     Open*     Open*     Open>     Open*
+Call      Customer  All       -         -         -         -         -         -         -         -
+Call      Agent     Nothing   Resolved  Resolved  Resolved  Resolved  Resolved  Resolved  Open      Resolved
+Call      Agent     Latest    Open*     Open*     Open*     Open*     Open*     Open*     Open>     Open*
+Call      Agent     All       Resolved  Resolved  Resolved  Resolved  Resolved  Resolved  New*>     Resolved
+Call      Bot       Nothing   Resolved  Resolved  Resolved  Resolved  Resolved  Resolved  Open      Resolved
+Call      Bot       Latest    Open*     Open*     Open*     Open*     Open*     Open*     Open>     Open*
+Call      Bot       All       -         -         -         -         -         -         -         -
+Voicemail Customer  Nothing   New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Customer  Latest    New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Customer  All       New*>     New*>     New*>     New*>     New*>     New*      New*>     New*>
+Voicemail Agent     Nothing   New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Agent     Latest    New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Agent     All       New*>     New*>     New*>     New*>     New*>     New*      New*>     New*>
+Voicemail Bot       Nothing   New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Bot       Latest    New*      New*      New*      New*      New*      New*      New*>     New*
+Voicemail Bot       All       New*>     New*>     New*>     New*>     New*>     New*      New*>     New*>
 ";
 
 /// The reason with which a ticket ends its conversation. Archives hold this text.
