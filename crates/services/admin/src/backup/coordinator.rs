@@ -22,6 +22,7 @@ use crate::backup::stored::{
 use crate::backup::v1::{
     Backup, BackupSettings, BackupState, CreateBackupRequest, VerificationState,
 };
+use crate::backup::watch::without_replica;
 use crate::backup::{BackupError, Result, Service};
 
 /// How soon a scheduled backup follows one that failed, or that was in its way.
@@ -382,9 +383,10 @@ impl Service {
         Some(names).filter(|names| !names.is_empty()).ok_or_else(|| {
             BackupError::Cluster(match only {
                 "" => format!("no replica of {name} is reachable"),
-                _ => format!(
-                    "the destination's node {only} is unreachable or has no replica of {name}"
-                ),
+                _ if members.iter().any(|member| member == only) => {
+                    format!("the destination's node {only} is unreachable")
+                }
+                _ => without_replica(only, group),
             })
         })
     }

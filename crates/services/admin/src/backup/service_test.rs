@@ -46,6 +46,8 @@ struct World {
     dropped_upto: Mutex<u64>,
     archive_rewrites: Mutex<u64>,
     is_purging: Mutex<bool>,
+    /// True if the first node has no replica of the first cell.
+    has_first_node_left: Mutex<bool>,
     lacks_space_to_purge: Mutex<bool>,
     /// The attachments of every cell. `None` is one that cannot be read.
     files: Mutex<BTreeMap<&'static str, Option<&'static str>>>,
@@ -61,8 +63,9 @@ impl ports::SnapshotView for Chunks {
 
 #[async_trait::async_trait]
 impl Replicas for World {
-    fn members(&self, _: u32) -> Vec<String> {
-        NODES.map(str::to_owned).into()
+    fn members(&self, group: u32) -> Vec<String> {
+        let skipped = usize::from(group == 1 && *self.has_first_node_left.lock());
+        NODES.iter().skip(skipped).map(|name| (*name).to_owned()).collect()
     }
 
     fn residency(&self, group: u32) -> Residency {
@@ -404,6 +407,15 @@ async fn backup_waits_for_the_purge_of_its_node_and_fails_if_that_takes_too_long
     assert_eq!(node.back_up().await.state(), BackupState::Running);
     *node.world.is_purging.lock() = false;
     assert_eq!(node.list().await[0].state(), BackupState::Complete);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cell_that_leaves_the_destinations_node_is_reported_before_a_backup_fails() {
+    let node = Fixture::with(settings()).await;
+    let advice = "antiphon backup configure --cell c1 --to";
+    assert!(!node.context.problems.list().concat().contains(advice));
+    *node.world.has_first_node_left.lock() = true;
+    assert!(node.context.problems.list().concat().contains(advice));
 }
 
 #[tokio::test(start_paused = true)]

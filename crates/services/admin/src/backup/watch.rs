@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kit::{CONTROL_GROUP, ProblemSource, Snapshot, Transaction};
+use kit::{CONTROL_GROUP, ProblemSource, Snapshot, Transaction, group_name};
 use proto_api::v1::Refusal;
 
 use crate::backup::jobs::Target;
@@ -42,7 +42,34 @@ pub(crate) fn settings_in(records: &Snapshot) -> BackupSettings {
     stored.and_then(|stored| stored.value.settings).unwrap_or_default()
 }
 
+/// Describes a destination on the disk of a node that has no replica of a group.
+pub(crate) fn without_replica(node: &str, group: u32) -> String {
+    let name = group_name(group);
+    let cell = if group == CONTROL_GROUP { String::new() } else { format!("--cell {name} ") };
+    format!(
+        "backups fail, because the destination's node {node} has no replica of {name}; run `antiphon \
+         backup configure {cell}--to DIRECTORY --node NODE` with a node that has one"
+    )
+}
+
 impl Service {
+    /// Reports the groups that have left their destination's node, without waiting for a backup to fail.
+    fn misplaced_destinations(&self) -> Vec<String> {
+        let store = &self.context.store;
+        // A restored cluster names the nodes of its original until it is resumed.
+        if store.is_outbound_paused() {
+            return Vec::new();
+        }
+
+        let settings = settings_in(&store.local_control());
+        let problem = |group| {
+            let node = &settings.destination_of(group)?.node;
+            let is_misplaced = !node.is_empty() && !self.replicas.members(group).contains(node);
+            is_misplaced.then(|| without_replica(node, group))
+        };
+        store.groups().into_iter().filter_map(problem).collect()
+    }
+
     async fn watch_schedule(&self) {
         loop {
             tokio::time::sleep(INTERVAL).await;
@@ -153,6 +180,11 @@ impl ProblemSource for Service {
         let advise = |problem| {
             format!("{problem}; see `antiphon backup list`, and run `antiphon backup create`")
         };
-        of_backups.map(advise).chain(data_export::failure(&store.local_control())).collect()
+        let of_export = data_export::failure(&store.local_control());
+        self.misplaced_destinations()
+            .into_iter()
+            .chain(of_backups.map(advise))
+            .chain(of_export)
+            .collect()
     }
 }
