@@ -1,4 +1,15 @@
 //! The way of a reply from the composer to the outbox, and of its delivery report back.
+//!
+//! 1. [`in_conversation::reply_to_ticket`] turns the request into an `Update`, as macros and bulk
+//!    updates do too. [`crate::edit::update`] runs it.
+//! 2. `prepare_update` checks the reply. For a mail, [`compose`] chooses the recipients and the quotation.
+//! 3. On a chat or a messenger, the customer may be reading the open conversation. The reply enters
+//!    that, in [`in_conversation`], and Sync copies it into the ticket.
+//! 4. `decide_update` makes one edit with the status, the assignee, and the reply unless Sync has
+//!    copied it.
+//! 5. Whichever edit adds the reply also puts it into the outbox, in the same transaction. That is
+//!    `send_last` in [`crate::edit::messages`].
+//! 6. The outbox reports to [`delivery`], which reopens the ticket after a failure.
 
 pub(crate) mod compose;
 pub(crate) mod delivery;

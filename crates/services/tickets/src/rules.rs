@@ -119,13 +119,14 @@ impl Edit<'_> {
             entry.actor_kind() == ActorKind::Staff && self.policy.user(&entry.actor).is_some()
         });
         let is_pending = |ticket: &Ticket| ticket.status() == TicketStatus::Pending;
+        let has_responded = self.has_responded();
         let state = &mut self.rule_state;
-        if self.has_responded() || (is_pending(&self.ticket) && !before.is_some_and(is_pending)) {
+        if has_responded || (is_pending(&self.ticket) && !before.is_some_and(is_pending)) {
             state.customer_silent_wall_ms = 0;
             state.staff_silent_wall_ms = 0;
         }
         for runs in &mut state.runs {
-            runs.has_replied &= !is_by_user && !self.has_responded();
+            runs.has_replied &= !is_by_user && !has_responded;
             if is_by_user {
                 runs.streak = 0;
             }

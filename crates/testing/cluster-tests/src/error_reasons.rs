@@ -189,7 +189,7 @@ rows! {
     AlreadyAnswered, FailedPrecondition, Final, (Component("services/tickets"));
     CursorExpired, OutOfRange, Final, (Component("services/tickets"));
     EarlierMailPending, Aborted, Retryable, (Component("services/tickets"));
-    ModelAnswerIncomplete, FailedPrecondition, Final, (Component("services/self-service/assist"));
+    ModelAnswerIncomplete, FailedPrecondition, Final, (Component("services/self-service"));
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \

@@ -1,14 +1,4 @@
-//! A reply's way from `ReplyToTicket` to the outbox.
-//!
-//! 1. [`reply_to_ticket`] turns the request into an [`Update`], as macros and bulk updates do too.
-//! 2. `prepare_update` checks the reply. For a mail, [`crate::reply::compose`] chooses the recipients and
-//!    the quotation.
-//! 3. On a chat or a messenger, the customer may be reading the open conversation. The reply
-//!    [enters that](Service::reply_in_conversation), and Sync copies it into the ticket.
-//! 4. `decide_update` makes one edit with the status, the assignee, and the reply unless Sync has
-//!    copied it.
-//! 5. Whichever edit adds the reply also [puts it into the outbox](Edit::send_last), in the same
-//!    transaction.
+//! `ReplyToTicket`, and the replies that enter their ticket's open conversation.
 //!
 //! Invariant: a reply has one message ID however often it is tried, so it becomes one entry and one
 //! outbox message.
