@@ -1,50 +1,57 @@
-//! The load of the channel scenarios: customers who write through a fake provider.
+//! The channel scenarios: conversations on a messenger, which stay open while something fails.
 //!
-//! The provider (`provider`) and its customers run in the observer's network namespace, and the
-//! agents of `load` answer them. At the end of a run, `audit` compares the provider's log with the
-//! transcripts.
+//! The provider, its customers, the desks and the ledger are those of `workload`. The provider and its
+//! customers run in the observer's network namespace. This module applies the faults, and checks what
+//! the cluster says about its channels.
 
-mod audit;
-pub(crate) mod provider;
-
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use client::api::transcript_item::Content;
-use client::api::{ConversationState, TranscriptItem, author};
+use client::api::{ConversationState, ConversationSummary};
+use client::{Client, Options};
 use parking_lot::Mutex;
-use platform::{AbortOnDrop, Random};
-use serde_json::json;
-use sim::checker::Checker;
-use sim::load::{ClientCtx, ClientProfile};
-use testkit::cluster::LocalCluster;
+use platform::AbortOnDrop;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sim::checker::history::{self, Call};
+use sim::load::agent_name;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use workload::admin::{PATIENCE, POLL_INTERVAL, count_down, items, run_all, settle};
+use workload::desk::Desk;
+use workload::env::client_deps;
+use workload::ledger::{Check, Outcome, Scope};
+use workload::messenger::{Adapter, Behavior, Messenger, Writer};
+use workload::office::Office;
 
-use crate::admin::{Admin, PATIENCE, POLL_INTERVAL, items, run_all, settle};
-use crate::load::LoadGenerator;
-use crate::network::TestNetwork;
 use crate::report::ScenarioReport;
+use crate::run::Workplace;
 use crate::scenario::{Channels, FaultAction, Scenario};
-use audit::{Findings, Line, Outage, Snapshot};
-use provider::{Behavior, Logged, Provider};
 
-pub use audit::ChannelMetrics;
-pub use provider::Adapter;
-
-/// A customer with an identity on both channel accounts.
-#[derive(Debug, Clone, Copy)]
-struct Customer {
-    number: usize,
-    /// The channel on which the customer opens their conversation.
-    home: Adapter,
-    /// False for a customer who waits in the queue.
-    is_active: bool,
-    /// True if the identity on the other channel is verified.
-    has_fallback: bool,
+/// The metrics that only the channel scenarios measure.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct ChannelMetrics {
+    /// Time from the provider's death until its account was reported as down.
+    pub detected_ms: Option<f64>,
+    /// Number of conversations that moved to their fallback.
+    pub moved: usize,
+    /// Number of conversations that returned by themselves after the recovery.
+    pub failed_back: usize,
+    /// Number of conversations that did not end on the channel where their customer last wrote.
+    pub misrouted: usize,
+    /// Number of active conversations that lost or changed their agent.
+    pub agents_changed: usize,
+    /// Number of replies that arrived after a later reply of the same conversation.
+    pub replies_reordered: usize,
+    /// Number of messages that customers received again.
+    pub repeated: usize,
+    /// The highest number of repeated messages in one conversation.
+    pub repeated_max: usize,
+    /// Number of replies that waited for the provider, because their customer had no fallback.
+    pub replies_held: usize,
 }
 
 /// Counts of conversations by their route. See `ChannelMetrics`.
@@ -55,29 +62,29 @@ struct Routes {
     misrouted: usize,
 }
 
-/// What the customers do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Steady,
-    /// Each customer writes immediately, and then at the usual pace.
-    Faulted,
-    Stopped,
+/// The first fault of a run.
+#[derive(Debug, Clone, Copy)]
+struct Outage {
+    began_us: u64,
+    /// When the provider was restored, or the load ended.
+    ended_us: u64,
+    /// The adapter whose provider was stopped, if any.
+    stopped: Option<Adapter>,
 }
 
-/// The provider, its customers, and what has been observed of the cluster.
+/// The provider, its customers, their agents, and what has been observed of the cluster.
 pub struct ChannelLoad {
-    admin: Admin,
-    reader: ClientCtx,
-    provider: Arc<Provider>,
-    customers: Vec<Customer>,
-    phase: watch::Sender<Phase>,
+    workplace: Workplace,
+    supervisor: Client,
+    messenger: Arc<Messenger>,
+    writers: Vec<Writer>,
+    /// The ID of the conversation that each address has opened.
+    conversations: BTreeMap<String, String>,
+    faults: watch::Sender<()>,
     tasks: Vec<AbortOnDrop<()>>,
     /// When each account was first reported as down, in microseconds.
     down_us: Arc<Mutex<BTreeMap<String, u64>>>,
     outage: Option<Outage>,
-    before: Snapshot,
-    later: Vec<Snapshot>,
-    violations: Vec<String>,
 }
 
 /// Returns the routing configuration of the provider's accounts, whose home is the first site.
@@ -94,140 +101,131 @@ pub fn routing_config(scenario: &Scenario) -> String {
 }
 
 impl ChannelLoad {
-    /// Starts the provider, connects its accounts, and opens every customer's conversation. The
-    /// agents must be signing in.
+    /// Starts the provider and the agents, and opens every customer's conversation.
     ///
     /// # Errors
     /// Fails if a call fails, or if the conversations do not reach their agents and the queue.
     pub async fn start(
         scenario: &Scenario,
         settings: &Channels,
-        network: &TestNetwork,
-        cluster: &LocalCluster,
-        load: &LoadGenerator,
+        workplace: Workplace,
     ) -> anyhow::Result<Self> {
-        let (env, nodes) = (network.observer.env(), cluster.addresses());
-        let admin = Admin::new(env, cluster).await?;
-        let targets = nodes.clone();
-        let starting = Provider::start(
-            env.clone(),
-            load.shared().checker.clone(),
-            admin.http.clone(),
-            network.observer_ip(),
-            Box::new(move |attempt| targets[attempt % targets.len()].clone()),
-            Behavior { answer_delay: Duration::from_millis(settings.answer_ms), has_limits: false },
-        );
-        let (provider, server) = env.edge.spawn("provider", starting).await??;
-        let customer = |number: usize| Customer {
-            number,
-            home: settings.homes[number % settings.homes.len()],
-            is_active: number < scenario.load.active,
-            has_fallback: (number + 1) % settings.unverified_one_in != 0,
-        };
-        let count = scenario.load.active + scenario.load.waiting;
+        let Workplace { office, admin, observer_ip, .. } = &workplace;
+        let nodes = admin.nodes.clone();
+        let in_turn = Box::new(move |attempt: usize| nodes[attempt % nodes.len()].clone());
+        let answer_delay = Duration::from_millis(settings.answer_ms);
+        let behavior = Behavior { answer_delay, has_limits: false };
+        let messenger = Messenger::start(office, admin, 0, *observer_ip, in_turn, behavior).await?;
+
+        let mut writers = Vec::new();
+        for number in 0..scenario.load.active + scenario.load.waiting {
+            let home = settings.homes[number % settings.homes.len()];
+            let has_fallback = (number + 1) % settings.unverified_one_in != 0;
+            writers.push(messenger.new_writer(home, has_fallback));
+        }
+        run_all(writers.iter().map(|writer| messenger.add_profile(*writer, admin))).await?;
+
+        let options = Options { learn_endpoints: false, ..Options::default() };
+        let supervisor =
+            Client::connect_with(admin.nodes.clone(), options, client_deps(&admin.env))?;
+        let supervisor = supervisor.with_token(&admin.token)?;
         let mut this = Self {
-            reader: ClientCtx::new(env, &nodes, load.shared(), "auditor", ClientProfile::Standard),
-            admin,
-            provider,
-            customers: (0..count).map(customer).collect(),
-            phase: watch::Sender::new(Phase::Steady),
-            tasks: vec![server],
+            workplace,
+            supervisor,
+            messenger,
+            writers,
+            conversations: BTreeMap::new(),
+            faults: watch::Sender::default(),
+            tasks: Vec::new(),
             down_us: Arc::default(),
             outage: None,
-            before: Snapshot::new(),
-            later: Vec::new(),
-            violations: Vec::new(),
         };
-        for customer in &this.customers {
-            load.assign_dialogue(&customer.address(), customer.number);
-        }
-        this.configure().await?;
-        let (active, waiting) = this.customers.split_at(scenario.load.active);
+        this.start_desks(scenario, Duration::from_millis(settings.follow_up_ms))?;
+
+        // The active customers fill the desks, so the others stay in the queue.
+        let (active, waiting) = this.writers.split_at(scenario.load.active);
         this.open(active, ConversationState::Active).await?;
-        this.before = this.open(waiting, ConversationState::Queued).await?;
-        this.spawn_tasks(scenario.load.pause_ms);
+        let before = this.open(waiting, ConversationState::Queued).await?;
+        this.office().ledger.supervisor_saw(&before);
+        this.conversations =
+            before.into_iter().map(|it| (it.customer, it.conversation_id)).collect();
+        this.start_customers();
+        this.watch_health();
         Ok(this)
     }
 
-    /// Connects the accounts to the provider, and creates the customers' profiles.
-    async fn configure(&self) -> anyhow::Result<()> {
-        for adapter in Adapter::ALL {
-            let settings = json!({
-                "adapter": adapter.name(),
-                "options": self.provider.options(adapter),
-                "allowPrivateHost": true,
-                "requestsPerHour": u32::MAX,
-                "fallbackAccounts": [adapter.other().name()],
-            });
-            let request = json!({"account": adapter.name(), "settings": settings});
-            let method = "channels.v1.ChannelService/SetChannel";
-            self.admin.change(method, request).await?;
+    fn office(&self) -> &Office {
+        &self.workplace.office
+    }
+
+    /// Starts the agents, at one site after another.
+    fn start_desks(&mut self, scenario: &Scenario, follow_up: Duration) -> anyhow::Result<()> {
+        let Workplace { office, admin, .. } = &self.workplace;
+        let follow_up = (!follow_up.is_zero()).then_some(follow_up);
+        let sites = office.sites.len();
+        for index in 0..scenario.agents_signed_in() {
+            let site = index % sites;
+            let agent = agent_name(&office.sites[site].name, index / sites);
+            let gateway = office.gateway(site, &admin.token)?;
+            let desk = Desk::behind(gateway, office, site, agent, follow_up);
+            self.tasks.push(office.sites[site].executor.spawn("desk", desk.run()).abort_on_drop());
         }
-        let creations = self.customers.iter().map(|customer| {
-            let identity = |adapter: Adapter, verified: bool| {
-                let address = adapter.address(customer.number);
-                json!({"account": adapter.name(), "address": address, "verified": verified})
-            };
-            let fallback = identity(customer.home.other(), customer.has_fallback);
-            let request = json!({
-                "details": {"name": format!("Customer {}", customer.number)},
-                "identities": [identity(customer.home, true), fallback],
-            });
-            let method = "customers.v1.CustomerService/CreateCustomer";
-            self.admin.change(method, request)
-        });
-        run_all(creations).await.map(drop)
+        Ok(())
     }
 
     /// Sends the first message of each customer, and waits until their conversations have `state`.
+    /// Returns all open conversations.
     async fn open(
         &self,
-        customers: &[Customer],
+        writers: &[Writer],
         state: ConversationState,
-    ) -> anyhow::Result<Snapshot> {
-        let writes = customers.iter().map(|&customer| async move {
-            let provider = self.provider.clone();
-            let write = async move { customer.write(&provider, 0).await };
-            let task = self.admin.env.edge.spawn("customer", write);
+    ) -> anyhow::Result<Vec<ConversationSummary>> {
+        let writes = writers.iter().map(|&writer| async move {
+            let messenger = self.messenger.clone();
+            let write = async move { messenger.write(writer, writer.home).await };
+            let task = self.workplace.admin.env.edge.spawn("customer", write);
             let written = timeout(PATIENCE, task).await;
             Ok(written.context("no node acknowledged a webhook")??)
         });
         run_all(writes).await?;
-        let count = |snapshot: &Snapshot| {
-            snapshot.values().filter(|conversation| conversation.state() == state).count()
-        };
-        let wanted = customers.len();
-        let snapshot = settle(async || self.snapshot().await, |it| count(it) == wanted).await?;
-        let found = count(&snapshot);
-        ensure!(found == wanted, "{found} conversations are {state:?} instead of {wanted}");
-        Ok(snapshot)
+
+        let count =
+            |open: &[ConversationSummary]| open.iter().filter(|it| it.state() == state).count();
+        let wanted = writers.len();
+        let open =
+            settle(async || self.open_conversations().await, |it| count(it) == wanted).await?;
+        let reached = count(&open);
+        ensure!(reached == wanted, "{reached} conversations are {state:?} instead of {wanted}");
+        Ok(open)
     }
 
-    /// Starts the customers, and a task that watches the accounts' health.
-    fn spawn_tasks(&mut self, pause_ms: u64) {
-        let env = &self.admin.env;
-        for customer in &self.customers {
-            let talk = customer.talk(
-                self.provider.clone(),
-                self.phase.subscribe(),
-                env.random.fork(),
-                pause_ms,
-            );
-            let task = env.edge.spawn("customer", talk);
-            self.tasks.push(task.abort_on_drop());
+    async fn open_conversations(&self) -> anyhow::Result<Vec<ConversationSummary>> {
+        Ok(self.supervisor.supervisor().conversations().await?.conversations)
+    }
+
+    fn start_customers(&mut self) {
+        let observer = &self.workplace.admin.env.edge;
+        for writer in &self.writers {
+            let writing = self.messenger.clone().keep_writing(*writer, self.faults.subscribe());
+            self.tasks.push(observer.spawn("customer", writing).abort_on_drop());
         }
-        let (admin, down_us) = (self.admin.clone(), self.down_us.clone());
-        let checker = self.checker().clone();
-        let task = env.edge.spawn("health", async move {
+    }
+
+    /// Starts a task that notes when each account is first reported as down.
+    fn watch_health(&mut self) {
+        let admin = self.workplace.admin.clone();
+        let ledger = self.office().ledger.clone();
+        let down_us = self.down_us.clone();
+        let watching = async move {
             loop {
                 let down = admin.accounts_with("CHANNEL_HEALTH_DOWN").await;
                 for account in down.unwrap_or_default() {
-                    down_us.lock().entry(account).or_insert(checker.now_us());
+                    down_us.lock().entry(account).or_insert(ledger.now_us());
                 }
                 sleep(POLL_INTERVAL).await;
             }
-        });
-        self.tasks.push(task.abort_on_drop());
+        };
+        self.tasks.push(self.workplace.admin.env.edge.spawn("health", watching).abort_on_drop());
     }
 
     /// Applies a fault to the provider, or takes note of another fault. `targets` are the addresses
@@ -241,9 +239,10 @@ impl ChannelLoad {
         targets: &[IpAddr],
         at_us: u64,
     ) -> anyhow::Result<()> {
+        let provider = self.messenger.provider.clone();
         match action {
-            FaultAction::StopProvider { adapter } => self.provider.stop(*adapter),
-            FaultAction::CutProvider { .. } => targets.iter().for_each(|ip| self.provider.cut(*ip)),
+            FaultAction::StopProvider { adapter } => provider.stop(*adapter),
+            FaultAction::CutProvider { .. } => targets.iter().for_each(|ip| provider.cut(*ip)),
             FaultAction::RestoreProvider => return self.end_outage().await,
             _ => {}
         }
@@ -251,227 +250,154 @@ impl ChannelLoad {
             return Ok(());
         }
         self.outage =
-            Some(Outage { began_us: at_us, ended_us: u64::MAX, stopped: self.provider.stopped() });
-        self.phase.send_replace(Phase::Faulted);
-        let log = self.provider.log.lock();
+            Some(Outage { began_us: at_us, ended_us: u64::MAX, stopped: provider.stopped() });
+        self.faults.send_replace(());
+
+        let log = provider.log.lock();
         let is_busy = |ip| log.senders.contains(ip) && log.pollers.contains(ip);
         if !targets.is_empty() && !targets.iter().any(is_busy) {
-            let violation = "the fault missed the node that polls and sends";
-            self.violations.push(violation.to_owned());
+            self.office().violation("the fault missed the node that polls and sends");
         }
         Ok(())
     }
 
     /// Records the state of the cluster during the fault, and restores the provider.
     async fn end_outage(&mut self) -> anyhow::Result<()> {
-        self.later.push(self.snapshot().await?);
-        let expected = Vec::from_iter(self.provider.stopped().map(Adapter::name));
+        self.office().ledger.supervisor_saw(&self.open_conversations().await?);
+
+        let expected = Vec::from_iter(self.messenger.provider.stopped().map(Adapter::name));
         let method = "incidents.v1.IncidentService/ListIncidents";
-        let listed = self.admin.call(method, json!({"activeOnly": true})).await?;
+        let listed = self.workplace.admin.call(method, json!({"activeOnly": true})).await?;
         let accounts = items(&listed["incidents"]).filter_map(|it| it["downAccount"].as_str());
         let open = Vec::from_iter(accounts.filter(|account| !account.is_empty()));
         if open != expected {
-            let violation = format!("incidents are open for {open:?} instead of {expected:?}");
-            self.violations.push(violation);
+            self.office()
+                .violation(format!("incidents are open for {open:?} instead of {expected:?}"));
         }
-        let now_us = self.checker().now_us();
+
+        let now_us = self.office().ledger.now_us();
         if let Some(outage) = &mut self.outage {
             outage.ended_us = outage.ended_us.min(now_us);
         }
-        self.provider.restore();
+        self.messenger.provider.restore();
         Ok(())
     }
 
-    /// Stops the customers, and records the final state while the agents are still signed in.
+    /// Stops the customers, and records the final state of their conversations.
     ///
     /// # Errors
     /// Fails if the cluster does not answer.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
-        self.phase.send_replace(Phase::Stopped);
+        self.office().close();
         self.end_outage().await
     }
 
-    /// Waits for pending messages and for the failback, and adds the results to the report. The
-    /// agents must have stopped. Returns the provider's log as text.
+    /// Returns the agents' replies as calls, for the history and its plot.
+    pub fn replies(&self) -> Vec<Call> {
+        let mut calls = Vec::new();
+        for (reply, id) in self.office().ledger.sent_replies().into_iter().zip(1..) {
+            calls.push(Call {
+                id,
+                client: reply.agent,
+                op: "reply".into(),
+                conversation: String::new(),
+                args: Value::Null,
+                call_ns: reply.sent_us * 1_000,
+                return_ns: reply.settled_us.map(|at_us| at_us * 1_000),
+                outcome: match reply.outcome {
+                    Outcome::Acknowledged => history::Outcome::Ok,
+                    Outcome::Refused => history::Outcome::Refused,
+                    Outcome::Unknown => history::Outcome::Unknown,
+                },
+                value: Value::Null,
+            });
+        }
+        calls
+    }
+
+    /// Waits for pending messages and for the failback, and adds the results to the report. Returns the
+    /// names and texts of logs.
     ///
     /// # Errors
     /// Fails if the cluster does not answer.
-    pub async fn audit(mut self, report: &mut ScenarioReport) -> anyhow::Result<String> {
+    pub async fn audit(self, report: &mut ScenarioReport) -> anyhow::Result<Vec<(String, String)>> {
+        let office = self.office();
         let outage = self.outage.context("the scenario has no fault")?;
-        let findings = settle(async || self.compare(outage).await, |it| it.lost == 0).await?;
+        count_down(|| office.ledger.outstanding().replies, PATIENCE).await;
         let routes = settle(async || self.routes().await, |it| it.misrouted == 0).await?;
-        let unsent = settle(async || self.count_unsent().await, |count| *count == 0).await?;
-        if unsent > 0 {
-            self.violations.push(format!("tickets do not show {unsent} replies as sent"));
-        }
-        let mut down_us = self.down_us.lock().clone();
-        let detected_us = outage.stopped.and_then(|it| down_us.remove(it.name()));
-        let detected_us = detected_us.and_then(|at_us| at_us.checked_sub(outage.began_us));
-        for account in down_us.keys() {
-            let violation = format!("`{account}` was declared down while its provider worked");
-            self.violations.push(violation);
-        }
-        if self.later.iter().any(|it| it.len() > self.before.len()) {
-            let violation = "a customer's message opened a second conversation";
-            self.violations.push(violation.to_owned());
-        }
-        if outage.stopped.is_some() && findings.metrics.replies_held == 0 {
-            let violation = "no reply had to wait for the provider";
-            self.violations.push(violation.to_owned());
+        let audit = self.workplace.audit(Scope::MESSENGER, report).await?;
+
+        let cut_off = self.writers.iter().filter(|writer| outage.stopped == Some(writer.home));
+        let cut_off = BTreeSet::from_iter(cut_off.map(|writer| writer.customer));
+        let failover = audit.failover(&(outage.began_us..outage.ended_us), &cut_off);
+        if outage.stopped.is_some() && failover.replies_held == 0 {
+            office.violation("no reply had to wait for the provider");
         }
         if outage.stopped.is_some() && routes.failed_back == 0 {
-            let violation = "no conversation failed back";
-            self.violations.push(violation.to_owned());
+            office.violation("no conversation failed back");
         }
-        let changed = |state| audit::changed(&self.before, &self.later, state);
-        report.conversations = self.before.len();
-        report.acknowledged += self.provider.log.lock().inbound.len();
-        report.lost += findings.lost;
-        report.duplicates += findings.duplicates;
-        report.order_changed = changed(ConversationState::Queued);
-        report.served_again_ms = findings.served_again_ms;
+
+        report.conversations = audit.customers();
+        report.lost += audit.count(Check::RequestsLost) + audit.count(Check::RepliesLost);
+        report.double_owners += audit.count(Check::DoubleOwner);
+        report.order_changed = audit.count(Check::OrderChanged);
+        report.served_again_ms = failover.served_again_ms;
         report.channels = Some(ChannelMetrics {
-            detected_ms: detected_us.map(|us| us as f64 / 1e3),
+            detected_ms: self.check_detection(outage),
             moved: routes.moved,
             failed_back: routes.failed_back,
             misrouted: routes.misrouted,
-            agents_changed: changed(ConversationState::Active),
-            ..findings.metrics
+            agents_changed: audit.count(Check::AgentChanged),
+            replies_reordered: audit.count(Check::Reordered),
+            repeated: failover.repeated,
+            repeated_max: failover.repeated_max,
+            replies_held: failover.replies_held,
         });
-        report.violation_details.extend(self.violations);
-        report.violation_details.extend(findings.violations);
-        Ok(self.provider.log.lock().text())
+
+        let log = office.take_log();
+        report.clients = log.calls();
+        let failed: usize = report.clients.values().map(|it| it.refused + it.unknown).sum();
+        let succeeded: usize = report.clients.values().map(|it| it.ok).sum();
+        report.calls_failed_percent =
+            Some(100.0 * failed as f64 / (failed + succeeded).max(1) as f64);
+        report.violation_details.extend(log.violations);
+
+        let mut logs = self.workplace.logs(&audit)?;
+        logs.push(("provider".to_owned(), self.messenger.provider.log.lock().text()));
+        Ok(logs)
     }
 
-    /// Reads every transcript, and compares it with the provider's log.
-    async fn compare(&self, outage: Outage) -> anyhow::Result<Findings> {
-        let sent_us: BTreeMap<String, u64> = self.checker().history(|history| {
-            let calls = history.calls().iter();
-            let sent = calls.filter_map(|it| Some((it.args["id"].as_str()?, it.call_ns / 1_000)));
-            sent.map(|(id, at_us)| (id.to_owned(), at_us)).collect()
-        });
-        let line = |item: TranscriptItem| {
-            let Content::Message(message) = item.content? else {
-                return None;
-            };
-            match message.author?.kind() {
-                author::Kind::Customer => Some(Line::Customer(message.text)),
-                author::Kind::Agent => {
-                    let at_us = sent_us.get(&message.request_id).copied();
-                    Some(Line::Reply(message.text, at_us.unwrap_or(0)))
-                }
-                _ => None,
-            }
-        };
-        let supervisor = self.reader.client.supervisor();
-        let reads = self.customers.iter().map(async |customer| {
-            let transcript = supervisor.transcript(self.conversation(customer)?).await?;
-            let lines = transcript.items.into_iter().filter_map(line);
-            Ok((*customer, lines.collect()))
-        });
-        let transcripts = run_all(reads).await?;
-        let log = self.provider.log.lock().clone();
-        Ok(audit::messages(&transcripts, &log, outage))
-    }
-
-    /// Counts the replies that the customers' tickets do not show as sent.
-    async fn count_unsent(&self) -> anyhow::Result<usize> {
-        let reads = self.customers.iter().map(async |customer| {
-            let request = json!({"conversationId": self.conversation(customer)?});
-            self.admin.call("tickets.v1.TicketService/GetTicket", request).await
-        });
-        let tickets = run_all(reads).await?;
-        let entries = tickets.iter().flat_map(|ticket| items(&ticket["entries"]));
-        let unsent = entries.filter(|entry| {
-            entry["kind"] == "ENTRY_KIND_COMMENT"
-                && entry["actorKind"] == "ACTOR_KIND_STAFF"
-                && entry["delivery"]["state"] != "REPLY_STATE_SENT"
-        });
-        Ok(unsent.count())
+    /// Returns the time until the stopped account was declared down. No other one may have been.
+    fn check_detection(&self, outage: Outage) -> Option<f64> {
+        let mut down_us = self.down_us.lock().clone();
+        let detected_us = outage.stopped.and_then(|adapter| down_us.remove(adapter.name()));
+        for account in down_us.keys() {
+            self.office()
+                .violation(format!("`{account}` was declared down while its provider worked"));
+        }
+        Some(detected_us?.checked_sub(outage.began_us)? as f64 / 1e3)
     }
 
     /// Reads where each conversation's replies have gone.
     async fn routes(&self) -> anyhow::Result<Routes> {
-        let reads = self.customers.iter().map(async |customer| {
-            let request = json!({"conversationId": self.conversation(customer)?});
+        let reads = self.writers.iter().map(async |writer| {
+            let address = writer.address();
+            let id = self.conversations.get(&address);
+            let id = id.with_context(|| format!("{address} has no conversation"))?;
             let method = "channels.v1.DeliveryService/GetDelivery";
-            Ok((customer, self.admin.call(method, request).await?))
+            Ok((*writer, self.workplace.admin.call(method, json!({"conversationId": id})).await?))
         });
+
         let mut routes = Routes::default();
-        for (customer, delivery) in run_all(reads).await? {
+        for (writer, delivery) in run_all(reads).await? {
             let changes = || items(&delivery["changes"]);
-            let has_moved = changes().any(|it| it["to"]["account"] != customer.home.name());
+            let has_moved = changes().any(|it| it["to"]["account"] != writer.home.name());
             let has_returned = changes().any(|it| it["cause"] == "ROUTE_CHANGE_CAUSE_FAILBACK");
-            let expected = customer.last_channel(&self.provider.log.lock().inbound);
+            let expected = self.messenger.last_written_on(writer);
             routes.moved += usize::from(has_moved);
             routes.failed_back += usize::from(has_returned);
             routes.misrouted += usize::from(delivery["route"]["account"] != expected.name());
         }
         Ok(routes)
-    }
-
-    async fn snapshot(&self) -> anyhow::Result<Snapshot> {
-        let listed = self.reader.client.supervisor().conversations().await?;
-        let open = listed.conversations.into_iter();
-        Ok(open.map(|it| (it.conversation_id.clone(), it)).collect())
-    }
-
-    /// Returns the ID of the conversation that a customer opened.
-    fn conversation(&self, customer: &Customer) -> anyhow::Result<&str> {
-        let address = customer.address();
-        let found = self.before.values().find(|it| it.customer == address);
-        let found = found.with_context(|| format!("{address} has no conversation"))?;
-        Ok(&found.conversation_id)
-    }
-
-    fn checker(&self) -> &Checker {
-        self.reader.checker()
-    }
-}
-
-impl Customer {
-    /// Returns the customer's address on their own channel.
-    fn address(self) -> String {
-        self.home.address(self.number)
-    }
-
-    /// Writes messages with random pauses, whose mean is `pause_ms`, until the load stops.
-    async fn talk(
-        self,
-        provider: Arc<Provider>,
-        mut phase: watch::Receiver<Phase>,
-        random: Random,
-        pause_ms: u64,
-    ) {
-        for count in 1.. {
-            let pause = Duration::from_millis(random.below(2 * pause_ms + 1));
-            drop(timeout(pause, phase.changed()).await);
-            if *phase.borrow() == Phase::Stopped {
-                return;
-            }
-            self.write(&provider, count).await;
-        }
-    }
-
-    /// Returns the channel of the customer's last message in a log, or else their own.
-    fn last_channel(self, log: &[Logged]) -> Adapter {
-        let last = log.iter().rfind(|it| it.concerns(self.number));
-        last.map_or(self.home, |it| it.adapter)
-    }
-
-    /// Writes on the customer's own channel, unless the conversation has moved.
-    ///
-    /// During an outage, every second customer answers on the fallback, and then stays there. The
-    /// others wait for a message on their own channel, so that only a failback can return them.
-    async fn write(self, provider: &Provider, count: u64) {
-        let [wrote_on, heard_on] = {
-            let log = provider.log.lock();
-            [&log.inbound, &log.outbound].map(|log| self.last_channel(log))
-        };
-        let follows = self.number.is_multiple_of(2) && provider.stopped() == Some(self.home);
-        if heard_on == wrote_on || follows {
-            let text = format!("message {count} of customer {}", self.number);
-            provider.write(heard_on, self.number, text).await;
-        }
     }
 }

@@ -6,16 +6,14 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use anyhow::Context as _;
-use client::{BoxIo, ClientDeps};
-use platform::memory::{MemoryDisk, MemoryIndexes};
-use platform::real::{ProcessUsage, SystemClock, Tcp};
-use platform::{Compute, Env, Executor, Random, TimerClock, Tracer};
-use tokio::runtime::{Builder, Handle};
+use client::ClientDeps;
+use platform::{Env, Executor};
+use tokio::runtime::Builder;
 use tokio::sync::oneshot;
+use workload::env::{client_deps, client_env};
 
 use crate::wan;
 
@@ -50,7 +48,7 @@ impl ClientRuntime {
             runtime.shutdown_background();
         })?;
         let handle = handle.recv().context("the client thread exited during startup")??;
-        Ok(Self { env: env(handle, seed), stop: Some(stop), thread: Some(thread) })
+        Ok(Self { env: client_env(handle, seed), stop: Some(stop), thread: Some(thread) })
     }
 
     /// Returns the platform services, such as the clock and network, for clients on this runtime.
@@ -70,20 +68,6 @@ impl ClientRuntime {
     }
 }
 
-/// Like [`ClientRuntime::client_deps`], for the runtime that has this environment.
-pub(crate) fn client_deps(env: &Env) -> ClientDeps {
-    let (dial_executor, spawn_executor) = (env.edge.clone(), env.edge.clone());
-    let ids = env.random.fork();
-    ClientDeps {
-        dial: Arc::new(move |address: String| {
-            let dialed = dial_executor.spawn("dial", dial(address));
-            async move { dialed.await.map_err(io::Error::other)? }
-        }),
-        random: Arc::new(move || ids.next_u64()),
-        spawn: Arc::new(move |name: &'static str, task| spawn_executor.spawn(name, task).detach()),
-    }
-}
-
 impl Drop for ClientRuntime {
     fn drop(&mut self) {
         drop(self.stop.take());
@@ -91,11 +75,6 @@ impl Drop for ClientRuntime {
             let _ended = thread.join();
         }
     }
-}
-
-async fn dial(address: String) -> io::Result<BoxIo> {
-    let network: Arc<dyn platform::Network> = Arc::new(Tcp);
-    Ok(Box::new(network.dial(&address).await?) as BoxIo)
 }
 
 fn build_runtime(namespace: Option<PathBuf>) -> io::Result<tokio::runtime::Runtime> {
@@ -112,24 +91,4 @@ fn build_runtime(namespace: Option<PathBuf>) -> io::Result<tokio::runtime::Runti
 fn spawn(run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     let thread = std::thread::Builder::new().name("clients".to_owned());
     thread.spawn(run)
-}
-
-fn env(handle: Handle, seed: u64) -> Env {
-    let executor = Executor::new("clients", handle);
-    Env {
-        clock: Arc::new(SystemClock),
-        random: Random::from_seed(seed),
-        raft: executor.clone(),
-        edge: executor,
-        compute: Compute::inline(),
-        disk_reads: Compute::inline(),
-        network: Arc::new(Tcp),
-        disk: Arc::new(MemoryDisk::default()),
-        indexes: Arc::new(MemoryIndexes),
-        usage: Arc::new(ProcessUsage::current()),
-        memory: platform::MemoryBudget::default(),
-        proxy: Arc::default(),
-        tracer: Tracer::default(),
-        timer_clock: TimerClock::default(),
-    }
 }

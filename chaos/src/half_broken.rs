@@ -16,8 +16,7 @@ mod verdict_test;
 use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
-
-use crate::metrics::RecoveryTimes;
+use workload::stats::RecoveryTimes;
 
 /// One way in which a part of the cluster fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

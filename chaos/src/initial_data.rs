@@ -16,8 +16,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use platform::Random;
 use tickets::v1::{EntryKind, GetTicketRequest};
 use tokio::time::{Instant, timeout_at};
+use workload::admin::Admin;
 
-use crate::admin::Admin;
 use crate::stored::{Stored, upload};
 
 /// Bytes in one MiB.
@@ -132,12 +132,13 @@ impl InitialData {
 
     /// Looks up the IDs that the import has given to the tickets.
     pub(crate) async fn find_tickets(&mut self, admin: &Admin) -> anyhow::Result<()> {
-        let listed = crate::inbox::tickets::all(admin).await?;
+        let listed = admin.all_tickets().await?;
         for number in 0..self.ticket_count {
             let customer = format!("{CUSTOMER_PREFIX}{number}");
-            let ticket = listed.iter().find(|ticket| ticket.customer == customer);
+            let ticket = listed.iter().find(|ticket| ticket["customer"] == customer);
             let ticket = ticket.with_context(|| format!("the import left out {customer}"))?;
-            self.tickets.push(ticket.ticket_id.clone());
+            self.tickets
+                .push(ticket["ticketId"].as_str().context("a ticket has no ID")?.to_owned());
         }
         Ok(())
     }

@@ -8,16 +8,16 @@
 //! and `report` compares the results with the scenario's limits. No process, mount or namespace
 //! outlives the run.
 //!
-//! In the channel scenarios, the customers write through a fake provider (`channels`). The inbox
-//! scenario adds a mailbox, and agents who work on its tickets (`inbox`). The voice scenarios add
-//! Asterisk and phone calls (`voice`). A scenario that moves data between nodes starts with
-//! `initial_data`. `half_broken` breaks links and disks in part. `week` has its own steps, in which
-//! all of these parts meet.
+//! The crate `workload` has the customers and desks of a company, and the ledger that checks their
+//! messages. In `channels`, they use a messenger. `backlog` adds a full mailbox to the usual load. `week`
+//! has its own steps, and a whole company. The voice scenarios add Asterisk and phone calls (`voice`). A
+//! scenario that moves data between nodes starts with `initial_data`. `half_broken` breaks links and
+//! disks in part.
 //!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
 
-mod admin;
+pub mod backlog;
 pub mod channels;
 mod cli;
 pub mod client_runtime;
@@ -25,7 +25,6 @@ pub mod damage;
 pub mod disk;
 pub mod faults;
 pub mod half_broken;
-pub mod inbox;
 mod initial_data;
 pub mod load;
 pub mod machine;

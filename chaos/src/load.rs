@@ -24,8 +24,8 @@ use sim::load::{
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, interval, timeout_at};
+use workload::admin::Admin;
 
-use crate::admin::Admin;
 use crate::client_runtime::ClientRuntime;
 use crate::scenario::{FaultAction, Scenario};
 use anonymous_flood::AnonymousFlood;
@@ -55,8 +55,6 @@ struct LoadSignals {
     /// A counter that is incremented on each injected fault, to wake the customers so that they
     /// call immediately.
     faults: watch::Receiver<u64>,
-    /// How often an agent writes to each of their customers without being asked, if at all.
-    follow_up: Option<Duration>,
     /// Set when the load stops.
     stop: watch::Receiver<bool>,
 }
@@ -100,7 +98,7 @@ pub fn routing_config(scenario: &Scenario) -> String {
     }
     match (&scenario.channels, &scenario.inbox) {
         (Some(_), _) => config + &crate::channels::routing_config(scenario),
-        (None, Some(inbox)) => config + &crate::inbox::routing_config(sites[0], inbox),
+        (None, Some(inbox)) => config + &crate::backlog::routing_config(sites[0], inbox),
         (None, None) => config,
     }
 }
@@ -110,13 +108,11 @@ impl LoadGenerator {
     pub fn new(scenario: &Scenario, checker: &Checker, dialogues: &Dialogues) -> Self {
         let (pulse_tx, pulses) = watch::channel(0);
         let (stop, stops) = watch::channel(false);
-        let follow_up_ms = scenario.channels.as_ref().map(|it| it.follow_up_ms);
         Self {
             shared: WorkloadState::new(checker, scenario.load.pause_ms),
             signals: LoadSignals {
                 scripts: Arc::new(Scripts::new(dialogues)),
                 faults: pulses,
-                follow_up: follow_up_ms.map(Duration::from_millis),
                 stop: stops,
             },
             signal_fault: pulse_tx,
@@ -180,11 +176,6 @@ impl LoadGenerator {
             let task = agents::run(ctx, self.signals.clone());
             self.agents.push(runtimes[at].executor().spawn("agent", task));
         }
-    }
-
-    /// Chooses the dialogue from which agents answer a customer that this generator does not run.
-    pub fn assign_dialogue(&self, customer: &str, number: usize) {
-        self.signals.scripts.assign(customer, number);
     }
 
     /// Starts `count` customers of one kind, distributed round-robin over the sites.

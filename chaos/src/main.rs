@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use chaos::metrics::quantile;
 use chaos::report::ScenarioReport;
 use chaos::run::{Options, RunOutput, check_binary, run};
 use chaos::scenario::{self, Prerequisite, Scenario};
@@ -16,6 +15,7 @@ use chaos::{load, machine, plot, wan, week};
 use clap::{Args, Parser, Subcommand};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
+use workload::stats::quantile;
 
 #[derive(Debug, Parser)]
 #[command(about = "Runs fault injection scenarios against real clusters")]

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde::Serialize;
 use serde_json::Value;
 use sim::checker::history::{Call, Outcome};
+use workload::stats::{RecoveryTimes, quantile};
 
 use crate::load::FloodTotals;
 use crate::scenario::Scenario;
@@ -193,37 +194,6 @@ impl RunTimeline {
 
 /// How long a client retries a call, in nanoseconds.
 const BUDGET_NS: u64 = client::CALL_BUDGET_DEFAULT.as_nanos() as u64;
-
-/// Distribution of the time after a fault until each conversation's customer got a successful
-/// response again, in milliseconds.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct RecoveryTimes {
-    /// The median.
-    pub p50: f64,
-    /// The 99th percentile.
-    pub p99: f64,
-    /// The maximum.
-    pub max: f64,
-    /// Number of recovery time samples: one per conversation in each round of faults.
-    pub conversations: usize,
-    /// Number of samples in which the customer got no successful response before the round of
-    /// faults ended.
-    pub never: usize,
-}
-
-impl RecoveryTimes {
-    /// Summarizes times in milliseconds. `None` stands for a client that was not served again.
-    pub fn from_samples(samples_ms: &[Option<f64>]) -> Self {
-        let mut times = Vec::from_iter(samples_ms.iter().flatten().copied());
-        Self {
-            p50: quantile(&mut times, 0.5),
-            p99: quantile(&mut times, 0.99),
-            max: quantile(&mut times, 1.0),
-            conversations: samples_ms.len(),
-            never: samples_ms.len() - times.len(),
-        }
-    }
-}
 
 /// One conversation from its customer's point of view.
 struct CustomerHistory<'c> {
@@ -662,11 +632,4 @@ pub fn flood(totals: &FloodTotals, calls: &[Call], timeline: &RunTimeline) -> Fl
 pub fn latency_ms(call: &Call) -> Option<f64> {
     let ns = call.return_ns?.saturating_sub(call.call_ns);
     Some(ns as f64 / 1e6)
-}
-
-/// Returns the nearest-rank quantile of `values` for `share` (0 to 1), or 0 if `values` is empty.
-pub fn quantile(values: &mut [f64], share: f64) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let rank = (share * values.len() as f64).ceil() as usize;
-    values.get(rank.saturating_sub(1)).copied().unwrap_or(0.0)
 }

@@ -7,7 +7,7 @@ use super::metrics::{
     CustomerHistories, DrainOutcome, Durability, READER, RecoveryScope, Round, RunTimeline,
     abandon_timeout_error_percent, calls_failed_percent, continued_after_sync_failure,
     count_drains, double_owners, durability, leaders_changed, minority_accepted, opens_in_doubt,
-    quantile, reads_failed, sends_in_doubt, stale_epoch_accepted, unaffected_p99_ratio,
+    reads_failed, sends_in_doubt, stale_epoch_accepted, unaffected_p99_ratio,
 };
 use super::monitor::{CommitSample, LeaderObservation};
 
@@ -335,13 +335,6 @@ fn detects_early_and_late_abandon_timeouts() {
     assert_eq!(off(&[kept(5_000)]), Some(100.0), "never abandoned before the run ended");
     assert_eq!(off(&[kept(8_000)]), None, "the timeout had not passed yet");
     assert_eq!(off(&[call("talk-fra-0", "send", 1_000, 9_000)]), None);
-}
-
-#[test]
-fn quantile_returns_an_observed_value() {
-    assert_eq!(quantile(&mut [3.0, 1.0, 2.0], 0.5), 2.0);
-    assert_eq!(quantile(&mut [3.0, 1.0, 2.0], 0.99), 3.0);
-    assert_eq!(quantile(&mut [], 0.5), 0.0);
 }
 
 #[test]

@@ -13,9 +13,8 @@ use platform::{AbortOnDrop, Env};
 use sim::checker::Checker;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{MissedTickBehavior, interval, timeout};
-
-use crate::admin::PATIENCE;
-use crate::run::print_event;
+use workload::admin::PATIENCE;
+use workload::print_event;
 
 /// The default interval between polls of each node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

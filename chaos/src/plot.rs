@@ -5,8 +5,9 @@
 
 use sim::checker::history::{Call, Outcome};
 use testkit::chart::{self, Axis, Chart, Series, Style};
+use workload::stats::quantile;
 
-use crate::metrics::{latency_ms, quantile};
+use crate::metrics::latency_ms;
 
 /// The time span of one point.
 const BUCKET_US: u64 = 250_000;

@@ -8,11 +8,12 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use sim::checker::history::{Call, Outcome};
+use workload::stats::{CallStats, RecoveryTimes, quantile};
 
+use crate::backlog::InboxMetrics;
 use crate::channels::ChannelMetrics;
 use crate::half_broken::HalfBrokenMetrics;
-use crate::inbox::InboxMetrics;
-use crate::metrics::{self, FloodMetrics, RecoveryTimes, latency_ms, quantile};
+use crate::metrics::{self, FloodMetrics, latency_ms};
 use crate::scenario::Scenario;
 use crate::voice::VoiceMetrics;
 use crate::week::WeekMetrics;
@@ -150,25 +151,6 @@ pub struct ScenarioReport {
     /// The metric limits in the scenario's `[goal]` table that were exceeded. They are reported but
     /// do not fail the run.
     pub goal_missed: Vec<String>,
-}
-
-/// Statistics for the calls of one operation.
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct CallStats {
-    /// Number of calls that succeeded.
-    pub ok: usize,
-    /// Number of calls that were refused and therefore had no effect.
-    pub refused: usize,
-    /// Number of calls with an unknown outcome.
-    pub unknown: usize,
-    /// Median latency of the calls that got a response, in milliseconds.
-    pub p50_ms: f64,
-    /// 99th percentile latency in milliseconds.
-    pub p99_ms: f64,
-    /// Maximum latency in milliseconds.
-    pub max_ms: f64,
-    /// Number of failed calls by error reason.
-    pub reasons: BTreeMap<String, usize>,
 }
 
 impl ScenarioReport {

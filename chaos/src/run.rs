@@ -15,6 +15,7 @@ mod restore;
 mod retention;
 mod upgrade;
 mod verify;
+mod workplace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -28,12 +29,13 @@ use sim::checker::history::Call;
 use tempfile::TempDir;
 use testkit::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use workload::admin::Admin;
+use workload::print_event;
 
-use crate::admin::Admin;
+use crate::backlog::InboxLoad;
 use crate::channels::ChannelLoad;
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
-use crate::inbox::InboxLoad;
 use crate::initial_data::InitialData;
 use crate::load::{Dialogues, LoadGenerator, routing_config};
 use crate::machine::{self, Machine};
@@ -46,6 +48,7 @@ use crate::scenario::{Fault, FaultAction, Prerequisite, Scenario};
 use crate::voice::VoiceLoad;
 use restore::BackupRun;
 use upgrade::UpgradeProgress;
+pub use workplace::Workplace;
 
 /// Maximum time to wait for all nodes to become healthy after the faults.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,7 +91,7 @@ pub struct RunOutput {
     pub events: Vec<TimelineEvent>,
     /// How long the load ran, in microseconds.
     pub lasted_us: u64,
-    /// The name and log of each node, and of the provider, Asterisk or the desks if the scenario has them.
+    /// The name and log of each node, and of what else the scenario has.
     pub logs: Vec<(String, String)>,
 }
 
@@ -143,7 +146,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.prepare_backup(dir.path()).await?;
     }
     let records = scenario_run.store_records().await?;
-    let mut inbox = scenario_run.fill_inbox().await?;
+    let inbox = scenario_run.fill_inbox(dir.path()).await?;
     scenario_run.place_calls(dir.path()).await?;
     if scenario.grows {
         scenario_run.grow().await?;
@@ -157,25 +160,25 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.inject_faults().await?
     };
     scenario_run.check_data_of_survivors().await;
-    if let Some(inbox) = &mut inbox {
-        inbox.stop().await?;
+    if let Some(inbox) = &inbox {
+        inbox.stop(scenario_run.timeline.rounds.first().map_or(0, |round| round.done_us));
     }
     if let Some(channels) = &mut scenario_run.channels {
         channels.stop().await?;
     }
     scenario_run.revert_faults(converged).await?;
     let asterisk_log = scenario_run.audit_calls().await;
-    let mut provider_log = None;
+    let mut workload_logs = Vec::new();
+    let mut replies = Vec::new();
     if let Some(channels) = scenario_run.channels.take() {
-        let text = channels.audit(&mut scenario_run.report).await?;
-        provider_log = Some(("provider".to_owned(), text));
-        scenario_run.record_event("transcripts compared with the provider's log".to_owned());
+        replies = channels.replies();
+        workload_logs = Box::pin(channels.audit(&mut scenario_run.report)).await?;
+        scenario_run.record_event("tickets compared with the ledger".to_owned());
     }
     scenario_run.read_back().await;
     if let Some(inbox) = inbox {
-        let fault_us = scenario_run.timeline.rounds.first().map_or(0, |round| round.done_us);
-        inbox.audit(fault_us, &mut scenario_run.report).await?;
-        scenario_run.record_event("tickets compared with the mail server's log".to_owned());
+        workload_logs = Box::pin(inbox.audit(&mut scenario_run.report)).await?;
+        scenario_run.record_event("tickets compared with the ledger".to_owned());
     }
     scenario_run.count_lost_records(&records).await?;
     scenario_run.compare_upgraded().await?;
@@ -183,7 +186,8 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     scenario_run.check_initial_data().await;
     scenario_run.verify_replicas().await;
     let mut output = scenario_run.finish(lasted_us).await;
-    output.logs.extend(provider_log);
+    output.calls.extend(replies);
+    output.logs.extend(workload_logs);
     output.logs.extend(asterisk_log);
     output.logs.extend(desks_log);
     Ok(output)
@@ -283,41 +287,37 @@ impl<'r> ScenarioRun<'r> {
         let stored = scenario_run.store_initial_data(dir).await;
         stored.with_context(|| scenario_run.injector.cluster.logs())?;
         scenario_run.store_company().await?;
-        let filled = scenario_run.ramp_up(&near, &api).await;
+        let filled = scenario_run.ramp_up(&near, &api, dir).await;
         filled.with_context(|| scenario_run.injector.cluster.logs())?;
         scenario_run.timeline.loaded_us = scenario_run.checker.now_us();
         scenario_run.record_event("all clients are connected".to_owned());
         Ok(scenario_run)
     }
 
-    /// Starts the agents and the customers. See `LoadGenerator::ramp_up` for the arguments.
-    async fn ramp_up(&mut self, addresses: &[Vec<String>], leader: &str) -> anyhow::Result<()> {
+    /// Starts the agents and the customers. See `LoadGenerator::ramp_up` for the addresses.
+    async fn ramp_up(
+        &mut self,
+        addresses: &[Vec<String>],
+        leader: &str,
+        dir: &Path,
+    ) -> anyhow::Result<()> {
         let (scenario, runtimes) = (self.scenario, &self.network.client_runtimes);
         let Some(settings) = &scenario.channels else {
             return self.load.ramp_up(scenario, runtimes, addresses, leader).await;
         };
-        self.load.sign_in_agents(scenario, runtimes, addresses);
-        self.channels = Some(
-            ChannelLoad::start(
-                scenario,
-                settings,
-                self.network,
-                &self.injector.cluster,
-                &self.load,
-            )
-            .await?,
-        );
+        let workplace = self.workplace(dir).await?;
+        self.channels = Some(Box::pin(ChannelLoad::start(scenario, settings, workplace)).await?);
         Ok(())
     }
 
     /// Ingests the backlog and starts the work on it, in an inbox scenario.
-    async fn fill_inbox(&mut self) -> anyhow::Result<Option<InboxLoad>> {
+    async fn fill_inbox(&mut self, dir: &Path) -> anyhow::Result<Option<InboxLoad>> {
         let Some(settings) = &self.scenario.inbox else {
             return Ok(None);
         };
-        let cluster = &self.injector.cluster;
-        let started = InboxLoad::start(settings, self.network, cluster, &self.checker).await;
-        let inbox = started.with_context(|| cluster.logs())?;
+        let workplace = self.workplace(dir).await?;
+        let started = Box::pin(InboxLoad::start(settings, workplace, &self.checker)).await;
+        let inbox = started.with_context(|| self.injector.cluster.logs())?;
         self.record_event("agents are working on the backlog".to_owned());
         Ok(Some(inbox))
     }
@@ -648,12 +648,14 @@ impl<'r> ScenarioRun<'r> {
         let durability = metrics::durability(&calls);
         let report = &mut self.report;
         report.rounds = self.timeline.rounds.len();
-        // In a channel scenario, the report already has the findings about the customers.
+        // In a channel scenario, the report already has what the ledger has found.
         report.acknowledged += durability.acknowledged;
         report.lost += durability.lost;
         report.duplicates += durability.duplicates;
-        report.double_owners = metrics::double_owners(&calls);
+        report.double_owners += metrics::double_owners(&calls);
         if self.scenario.channels.is_none() {
+            report.clients = clients(&calls);
+            report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
             report.conversations = self.checker.guarantees(|it| it.conversations().len());
             report.order_changed += histories.order_changed(&self.timeline);
             let scope = RecoveryScope::Connected;
@@ -681,14 +683,12 @@ impl<'r> ScenarioRun<'r> {
         };
         let damaged = self.timeline.damaged.iter();
         report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
-        report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
         report.unaffected_p99_ratio = metrics::unaffected_p99_ratio(&calls, &self.timeline);
         let flood_totals = self.load.flood_totals();
         report.flood = flood_totals.map(|totals| metrics::flood(totals, &calls, &self.timeline));
         report.abandon_timeout_error_percent =
             metrics::abandon_timeout_error_percent(&calls, &self.timeline);
         report.violations = report.violation_details.len();
-        report.clients = clients(&calls);
         let led = self.monitor.leader_history();
         report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
         report.leader_changes = report.leaders_changed.values().copied().max().unwrap_or(0);
@@ -708,7 +708,7 @@ impl<'r> ScenarioRun<'r> {
 
     /// Checks the history of client calls and adds the result to the report.
     fn check_history(&mut self) {
-        // Linearizability needs every write, and a provider's messages are not in the history.
+        // A channel scenario has no history. Its ledger has judged it.
         if self.scenario.channels.is_none() {
             let verdict = self.checker.check_history();
             let undecided = verdict.undecided.len();
@@ -736,11 +736,6 @@ impl<'r> ScenarioRun<'r> {
         print_event(at_us, &label);
         self.events.push(TimelineEvent { at_us, label });
     }
-}
-
-/// Prints one timeline event.
-pub fn print_event(at_us: u64, what: &str) {
-    println!("  {:>9.3} s  {what}", at_us as f64 / 1e6);
 }
 
 fn group_of<'s>(status: &'s api::GetStatusResponse, cell: &str) -> Option<&'s api::GroupView> {

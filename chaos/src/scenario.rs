@@ -13,8 +13,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use platform::Random;
 use serde::Deserialize;
+use workload::messenger::Adapter;
 
-use crate::channels::Adapter;
 use crate::half_broken::Case;
 use crate::metrics;
 use crate::voice::PARTIES_MAX;

@@ -2,16 +2,13 @@
 
 use anyhow::Context as _;
 use client::api;
-use platform::Random;
 use serde_json::{Value, json};
-
-use crate::admin::Admin;
+use workload::admin::Admin;
+use workload::ledger::random_image;
 
 /// The size of an attachment that is uploaded under load.
 pub(crate) const SMALL_FILE_BYTES: usize = 100_000;
 const FILE_NAME: &str = "photo.png";
-/// The start of a PNG file. The server detects an attachment's type from its content.
-const PNG_SIGNATURE: &[u8] = b"\x89PNG\r\n\x1a\n";
 
 /// Something that the cluster must keep.
 pub(crate) enum Stored {
@@ -22,14 +19,6 @@ pub(crate) enum Stored {
         download: Value,
         content: Vec<u8>,
     },
-}
-
-/// Returns random content that the server takes for a PNG file.
-pub(crate) fn random_image(size_bytes: usize, random: &Random) -> Vec<u8> {
-    let mut content = PNG_SIGNATURE.to_vec();
-    content.resize(size_bytes, 0);
-    random.fill(&mut content[PNG_SIGNATURE.len()..]);
-    content
 }
 
 /// Uploads a file with random content to a conversation.

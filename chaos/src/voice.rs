@@ -20,8 +20,8 @@ use serde_json::json;
 use sim::load::{ClientCtx, ClientProfile, WorkloadState};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use workload::admin::{Admin, POLL_INTERVAL, items, settle};
 
-use crate::admin::{Admin, POLL_INTERVAL, items, settle};
 use crate::metrics::count_reordered;
 use crate::report::ScenarioReport;
 use crate::scenario::{FaultAction, Scenario, Voice};

@@ -1,22 +1,18 @@
 //! A company's bad week: one run that has everything at once, with default settings.
 //!
-//! The cluster has a `history` of tickets. Customers `chat` or are `correspondents`, and each agent has
-//! a `desk`. The outside `parties` are real programs. The seed decides the `plan`, by which the `faults`
-//! hit the servers and the `events` hit the `company`. The `ledger` records what people did and saw, and
-//! judges the run by that.
+//! The cluster has a `history` of tickets. The `company` has the customers and desks of `workload`, and
+//! its outside `parties` are real programs. The seed decides the `plan`, by which the `faults` hit the
+//! servers and the `events` hit the company. The ledger records what people did and saw, and gives the
+//! `verdict`.
 
-mod chat;
 mod company;
-mod correspondents;
-mod desk;
 mod events;
 mod faults;
 mod history;
-mod ledger;
-mod office;
 mod operator;
 mod parties;
 mod plan;
+mod verdict;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,23 +25,24 @@ use serde_json::{Value, json};
 use sim::checker::Checker;
 use tempfile::TempDir;
 use testkit::cluster::{ClusterSetup, LocalCluster};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
+use workload::admin::{Admin, count_down, settle};
+use workload::ledger::{Ledger, Places, Scope};
+use workload::office::{Habits, Office, Site};
+use workload::print_event;
 
 use self::company::Company;
 use self::faults::Servers;
-pub use self::ledger::WeekMetrics;
-use self::ledger::{Ledger, Places};
-use self::office::{Office, Site};
 use self::operator::Operator;
 pub use self::parties::missing_prerequisite;
-use self::parties::{Browser, GrpcClient, PublicName};
+use self::parties::{Browser, GrpcClient, PUBLIC_ADDRESS, PublicName};
 use self::plan::{Day, Event};
-use crate::admin::{Admin, settle};
+pub use self::verdict::WeekMetrics;
 use crate::faults::FaultInjector;
 use crate::machine;
 use crate::network::TestNetwork;
 use crate::report::ScenarioReport;
-use crate::run::{Options, print_event};
+use crate::run::Options;
 use crate::scenario::{self, Scenario};
 
 /// The longest time that a run may take.
@@ -82,17 +79,14 @@ pub async fn run(
     let injector = start_cluster(scenario, size, options, &network, dir).await?;
     let admin = Admin::new(network.observer.env(), &injector.cluster).await?;
     let name = PublicName::start(&network, &admin, scenario, dir).await?;
-    let site = |at: usize| Site {
-        name: scenario.sites[at].clone(),
-        executor: network.client_runtimes[at].executor().clone(),
-        resolver: name.resolver(at),
-    };
-    let sites = Vec::from_iter((0..scenario.sites.len()).map(site));
+    let sites = sites(scenario, &network, &name);
     let pause = Duration::from_millis(scenario.load.pause_ms);
+    let habits = Habits { pause, has_files: true, ..Habits::HUMAN };
     let random = Random::from_seed(scenario.seed);
-    let office = Office::new(Ledger::new(&clock), random, sites, pause, &out.join("clients.log"))?;
+    let notes = out.join("clients.log");
+    let office = Office::new(Ledger::new(clock.now_us()), random, sites, habits, Some(&notes))?;
     let operator = Operator::new(&office, admin, &options.antiphon, &network, &injector.cluster);
-    let company = Company::open(&office, size, &operator.admin(), &network, &clock, dir).await?;
+    let company = Company::open(&office, size, &operator.admin(), &network, &name, dir).await?;
     let mut servers = Servers { injector, network: &network, name: &name, clock };
 
     let week = Week { scenario, company: &company, operator: &operator, dir };
@@ -103,16 +97,32 @@ pub async fn run(
         office.violation(format!("the run has taken more than {DURATION_MAX:?}"));
     }
     let mut report = ScenarioReport::new(scenario);
-    let mut log = office.take_log();
+    let log = office.take_log();
     report.clients = log.calls();
     report.violation_details = log.violations;
     for (name, text) in servers.injector.logs().into_iter().chain(company.logs()) {
         std::fs::write(out.join(format!("{name}.log")), text)?;
     }
-    office.ledger.judge(out, &mut report)?;
+    verdict::judge(&office.ledger.audit(Scope::WEEK), out, &mut report)?;
     report.violations = report.violation_details.len();
     report.check_limits(scenario);
     Ok(report)
+}
+
+/// Returns where the people are. A page starts at the public name, and knows the sites' own names.
+fn sites(scenario: &Scenario, network: &TestNetwork, name: &PublicName) -> Vec<Site> {
+    let mut sites = Vec::new();
+    for (site, site_name) in scenario.sites.iter().enumerate() {
+        let resolver = name.resolver(site);
+        sites.push(Site {
+            name: site_name.clone(),
+            executor: network.client_runtimes[site].executor().clone(),
+            dial: resolver.client_deps().dial,
+            addresses: [vec![PUBLIC_ADDRESS.to_owned()], resolver.site_addresses()].concat(),
+            own_address: 1,
+        });
+    }
+    sites
 }
 
 async fn start_cluster<'a>(
@@ -165,7 +175,7 @@ impl Week<'_> {
         let worked = tokio::select! {
             biased;
             worked = self.work(servers, out) => worked,
-            failed = self.company.correspondents.keep_receiving() => failed,
+            () = self.company.correspondents.clone().keep_receiving() => Ok(()),
             () = self.monitor_health() => Ok(()),
         };
         self.checked("the work has ended early", worked);
@@ -267,7 +277,7 @@ impl Week<'_> {
             self.announce(&format!("day {number}: {day:?}"));
             is_repaired = Box::pin(self.pass_day(day, is_repaired, servers)).await;
         }
-        self.office().is_closing.send_replace(true);
+        self.office().close();
         let (recalled, browser, grpc) = tokio::join!(
             self.company.recall_first_shift(),
             try_join_all(browser.map(Browser::stop)),
@@ -327,27 +337,17 @@ impl Week<'_> {
 
     /// Waits until every customer has their answers and has left, or until nothing happens any more.
     async fn wait_for_answers(&self) {
-        let mut least = usize::MAX;
-        let mut advanced_at = Instant::now();
-        while least > 0 && advanced_at.elapsed() < STALL_TIMEOUT {
-            let outstanding = self.ledger().outstanding() + self.company.visitors();
-            if outstanding < least {
-                least = outstanding;
-                advanced_at = Instant::now();
-            }
-            sleep(HEALTH_INTERVAL).await;
-        }
+        let outstanding = || self.ledger().outstanding().total() + self.company.visitors();
+        let least = count_down(outstanding, STALL_TIMEOUT).await;
         self.announce(&format!(
             "the week is over, and {least} answers or visitors are outstanding"
         ));
     }
 
     fn probes(&self, servers: &Servers<'_>) -> Probes {
-        let admin = self.operator.admin();
-        let at_node = |node: &String| Admin { nodes: vec![node.clone()], ..admin.clone() };
         let nodes = servers.injector.cluster.nodes.iter();
         Probes {
-            admins: admin.nodes.iter().map(at_node).collect(),
+            admins: self.operator.admin().by_node(),
             dirs: nodes.filter_map(|node| Some(node.data.parent()?.to_owned())).collect(),
         }
     }

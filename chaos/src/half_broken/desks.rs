@@ -13,10 +13,9 @@ use parking_lot::Mutex;
 use platform::AbortOnDrop;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
+use workload::admin::{Admin, PATIENCE, items, run_all, settle, settle_within};
 
 use super::log::{Attempt, Log, Task};
-use crate::admin::{Admin, PATIENCE, items, run_all, settle, settle_within};
-use crate::inbox::tickets;
 use crate::stored::{Stored, upload};
 
 /// The queue of the desks' requests, and the prefix of their channel accounts.
@@ -141,8 +140,8 @@ impl Desks {
         // A chat gets its ticket a moment after it was acknowledged.
         let without_ticket = async || {
             let mut missing = customers.clone();
-            for ticket in tickets::all(admin).await? {
-                missing.remove(&ticket.customer);
+            for ticket in admin.all_tickets().await? {
+                missing.remove(ticket["customer"].as_str().unwrap_or_default());
             }
             Ok(missing)
         };

@@ -7,10 +7,10 @@ use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use workload::admin::{AGENT_PASSWORD, Admin, items};
 
 use super::log::Log;
 use super::verdict::WORK_GRACE;
-use crate::admin::{AGENT_PASSWORD, Admin, items};
 
 /// The pause between two rounds of calls.
 const PAUSE: Duration = Duration::from_secs(2);

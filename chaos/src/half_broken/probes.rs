@@ -5,9 +5,9 @@ use std::time::Duration;
 use platform::AbortOnDrop;
 use serde_json::json;
 use tokio::time::sleep;
+use workload::admin::{Admin, items};
 
 use super::log::{Answer, Claim, Log};
-use crate::admin::{Admin, items};
 
 /// How long a load balancer waits for an answer.
 const READINESS_TIMEOUT: Duration = Duration::from_secs(5);

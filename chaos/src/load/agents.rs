@@ -4,15 +4,12 @@
 //! Occasionally an agent also sends a reply with a stale owner epoch (the conversation's fencing
 //! token), which the server must refuse. The customers are in `customers`.
 
-use std::time::Duration;
-
 use cli_services::support::dialogue::Speaker;
 use client::{AgentLogin, AgentSessionEvent, AgentSessionHandle, api};
 use demo::scripted::{AgentScript, Assignment, ScriptedAgent};
 use parking_lot::Mutex;
 use sim::load::agents::{LoginCall, accept, reply, stale_reply};
 use sim::load::{ClientCtx, readers};
-use tokio::time::{Instant, sleep_until};
 
 use super::LoadSignals;
 use super::customers::next_message;
@@ -84,21 +81,8 @@ impl AgentScript for ChaosAgent {
             self.handle.close(&assignment.id, summary.owner_epoch, reason).await.ok();
             return;
         }
-        let period = self.signals.follow_up.unwrap_or_default();
-        // A random start keeps the agent from writing to all customers at the same time.
-        let offset_ms = self.ctx.random.below(period.as_millis() as u64 + 1);
-        let mut due = Instant::now() + Duration::from_millis(offset_ms);
         let mut answered = assignment.state().last_reply;
-        loop {
-            tokio::select! {
-                biased;
-                is_asked = assignment.wait_until(move |state| state.last_question > answered) => {
-                    if !is_asked {
-                        return;
-                    }
-                }
-                () = sleep_until(due), if !period.is_zero() => due = Instant::now() + period,
-            }
+        while assignment.wait_until(move |state| state.last_question > answered).await {
             answered = assignment.state().last_question;
             self.answer(&assignment.id, assignment.epoch(), &summary.customer).await;
         }

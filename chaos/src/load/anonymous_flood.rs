@@ -18,9 +18,9 @@ use ring::hmac;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
+use workload::admin::Admin;
 
 use super::flood;
-use crate::admin::Admin;
 
 /// The name of the channel account and of its queue.
 const LOBBY: &str = "lobby";

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use testkit::cluster::START_TIMEOUT;
+use workload::admin::Admin;
 
 use super::ScenarioRun;
-use crate::admin::Admin;
 use crate::voice::{Asterisk, VoiceLoad};
 
 impl ScenarioRun<'_> {

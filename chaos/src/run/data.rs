@@ -10,9 +10,9 @@ use anyhow::{Context as _, ensure};
 use client::{Client, Options, api};
 use testkit::cluster::START_TIMEOUT;
 use tokio::time::Instant;
+use workload::admin::{Admin, PATIENCE, settle_within};
 
 use super::{CONVERGE_TIMEOUT, ScenarioRun};
-use crate::admin::{Admin, PATIENCE, settle_within};
 use crate::initial_data::InitialData;
 
 /// The time allowed for each MiB of tickets to be stored, copied or read. It suffices for a debug

@@ -4,10 +4,10 @@
 //! the tickets' texts and the first node's snapshot files, once for each new node.
 
 use anyhow::{Context as _, ensure};
+use workload::admin::run_all;
 
 use super::ScenarioRun;
 use super::health::RECEIVED_BYTES;
-use crate::admin::run_all;
 use crate::damage;
 use crate::initial_data::MIB;
 use crate::scenario::DataFile;

@@ -10,16 +10,17 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use testkit::cluster::START_TIMEOUT;
 use tokio::time::sleep;
+use workload::admin::{Admin, settle, settle_within};
+use workload::stats::RecoveryTimes;
 
 use super::ScenarioRun;
-use crate::admin::{Admin, settle, settle_within};
 use crate::faults::Roles;
 use crate::half_broken::desks::Desks;
 use crate::half_broken::dismissal::Dismissal;
 use crate::half_broken::log::{Log, Task};
 use crate::half_broken::verdict::{Trial, WORK_GRACE, has_recovered};
 use crate::half_broken::{Breakage, Case, CaseMetrics, HalfBrokenMetrics, probes};
-use crate::metrics::{RecoveryTimes, Round};
+use crate::metrics::Round;
 use crate::scenario::{FaultAction, HalfBroken, NodeSelector};
 
 /// The largest packet that passes a path with a broken MTU. Heartbeats and small calls fit.

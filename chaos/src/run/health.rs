@@ -8,9 +8,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use client::api;
 use tokio::time::{Instant, sleep};
+use workload::admin::POLL_INTERVAL;
+use workload::print_event;
 
-use super::{ScenarioRun, group_of, print_event};
-use crate::admin::POLL_INTERVAL;
+use super::{ScenarioRun, group_of};
 use crate::initial_data::MIB;
 
 pub(super) const RECEIVED_BYTES: &str = "antiphon_raft_transfer_received_bytes_total";

@@ -7,7 +7,9 @@
 use std::process::Output;
 use std::time::Duration;
 
-use super::{ScenarioRun, print_event};
+use workload::print_event;
+
+use super::ScenarioRun;
 use crate::cli::Cli;
 use crate::faults::Roles;
 use crate::metrics::DrainOutcome;

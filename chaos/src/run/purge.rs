@@ -2,9 +2,9 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use workload::admin::{Admin, items, settle_within};
 
 use super::ScenarioRun;
-use crate::admin::{Admin, items, settle_within};
 
 impl ScenarioRun<'_> {
     /// Erases a new customer, and waits until every running node has purged them.

@@ -17,9 +17,9 @@ use sim::checker::Checker;
 use sim::checker::history::{Call, Outcome};
 use tokio::sync::watch;
 use tokio::time::sleep;
+use workload::admin::{Admin, run_all, settle};
 
 use super::{ScenarioRun, addresses};
-use crate::admin::{Admin, run_all, settle};
 use crate::load::{CONVERSATION_UNITS, LoadGenerator};
 use crate::stored::{SMALL_FILE_BYTES, Stored, upload};
 

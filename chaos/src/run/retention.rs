@@ -3,9 +3,9 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use workload::admin::{Admin, items, run_all, settle};
 
 use super::ScenarioRun;
-use crate::admin::{Admin, items, run_all, settle};
 use crate::stored::{SMALL_FILE_BYTES, Stored, upload};
 
 /// The number of attachments and of resolved tickets for each site.

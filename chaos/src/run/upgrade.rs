@@ -15,10 +15,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use workload::admin::{Admin, settle};
 
 use self::company::{Company, Since};
 use super::{POLL_INTERVAL, ScenarioRun};
-use crate::admin::{Admin, settle};
 use crate::faults::Roles;
 use crate::scenario::{FaultAction, Prerequisite};
 

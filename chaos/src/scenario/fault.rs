@@ -2,8 +2,7 @@
 //! module.
 
 use serde::Deserialize;
-
-use crate::channels::Adapter;
+use workload::messenger::Adapter;
 
 /// One entry of a fault schedule.
 #[derive(Debug, Clone, Deserialize)]

@@ -9,8 +9,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use testkit::cluster::{NodeLocation, free_port};
 use tokio::process::Child;
+use workload::admin::{Admin, items, settle};
 
-use crate::admin::{Admin, items, settle};
 use crate::network::TestNetwork;
 
 const SCRIPT: &str = include_str!("../../../tests/interop/voice/asterisk.sh");

@@ -10,10 +10,10 @@ use client::{AgentSession, AgentSessionEvent};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use workload::admin::{Admin, items};
 
 use super::ACCOUNT;
 use super::trunk::{Party, Trunk};
-use crate::admin::{Admin, items};
 
 /// Time allowed for one step. It is well above the limits, so that a slow step is still measured.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);

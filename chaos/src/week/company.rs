@@ -12,29 +12,37 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use platform::{AbortOnDrop, Executor, Task};
-use serde_json::json;
-use sim::checker::Checker;
+use workload::admin::Admin;
+use workload::chat;
+use workload::desk::{Desk, Duty};
+use workload::mail::{Correspondents, MAILBOX, Senders};
+use workload::messenger::{Adapter, Behavior, Messenger};
+use workload::office::Office;
 
-use super::chat;
-use super::correspondents::{Correspondents, MAILBOX};
-use super::desk::Desk;
-use super::office::Office;
-use super::parties::{MailSystem, PUBLIC_ADDRESS};
-use crate::admin::{AGENT_PASSWORD, Admin};
-use crate::channels::Adapter;
-use crate::channels::provider::{Behavior, Provider};
+use super::history::order_number;
+use super::parties::{MailSystem, PUBLIC_ADDRESS, PublicName};
 use crate::network::TestNetwork;
 use crate::scenario::Week;
 
 /// The number of users who sign in at the same time. Each sign-in computes a password hash.
 const SIGN_INS_MAX: usize = 4;
 const PROVIDER: Behavior = Behavior { answer_delay: Duration::from_millis(50), has_limits: true };
+/// The site of the messenger's channel accounts, at the start of the week.
+const MESSENGER_SITE: usize = 1;
+/// The mail servers have a mailbox for every address of their domain.
+const SENDERS: Senders = Senders {
+    address_of: |thread| format!("customer-{thread}-of-the-week@x.test"),
+    html_one_in: None,
+};
+/// The time between two searches of an agent.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(90);
 
 /// The people of the week.
 pub(super) struct Company {
     pub(super) office: Arc<Office>,
     pub(super) size: Week,
-    pub(super) correspondents: Arc<Correspondents>,
+    pub(super) correspondents: Arc<Correspondents<MailSystem>>,
+    pub(super) messenger: Arc<Messenger>,
     /// Runs the tasks that are at no site.
     observer: Executor,
     /// The desks of the agents who are at work, by their numbers.
@@ -67,7 +75,7 @@ pub(super) fn routing_config(sites: &[String], size: &Week) -> String {
     account("web-vip", "web", &sites[0], "vip");
     account("web-grpc", "web", &sites[2], "support");
     for adapter in Adapter::ALL {
-        account(adapter.name(), adapter.name(), &sites[1], "support");
+        account(adapter.name(), adapter.name(), &sites[MESSENGER_SITE], "support");
     }
     for site in sites {
         account(&format!("web-{site}"), "web", site, "support");
@@ -90,43 +98,37 @@ impl Company {
         size: &Week,
         admin: &Admin,
         network: &TestNetwork,
-        clock: &Checker,
+        name: &PublicName,
         dir: &Path,
     ) -> anyhow::Result<Self> {
-        let env = &admin.env;
         // The provider knows only the public name, and is nearest to the messenger's first site.
-        let resolver = office.sites[1].resolver.clone();
-        let starting = Provider::start(
-            env.clone(),
-            clock.clone(),
-            admin.http.clone(),
-            network.observer_ip(),
-            Box::new(move |_| resolver.address(PUBLIC_ADDRESS)),
-            PROVIDER,
-        );
-        let (provider, serving) = env.edge.spawn("provider", starting).await??;
-        let mail = MailSystem::start(network, dir).await?;
+        let resolver = name.resolver(MESSENGER_SITE);
+        let webhook_address = Box::new(move |_: usize| resolver.address(PUBLIC_ADDRESS));
+        let ip = network.observer_ip();
+        let messenger =
+            Messenger::start(office, admin, MESSENGER_SITE, ip, webhook_address, PROVIDER).await?;
+
+        let servers = MailSystem::start(network, dir).await?;
+        let correspondents = Correspondents::new(office, servers, SENDERS);
+        correspondents.connect(admin).await?;
         Ok(Self {
             office: office.clone(),
             size: size.clone(),
-            correspondents: Correspondents::connect(office.clone(), mail, provider, admin).await?,
-            observer: env.edge.clone(),
+            correspondents,
+            messenger,
+            observer: admin.env.edge.clone(),
             desks: Mutex::default(),
             off_duty: Mutex::default(),
             chats: Mutex::default(),
-            tasks: Mutex::new(vec![serving]),
+            tasks: Mutex::default(),
         })
     }
 
     /// Adds the users of all agents.
     pub(super) async fn hire(&self, admin: &Admin) -> anyhow::Result<()> {
-        let additions = (0..late_shift(&self.size).end).map(agent_name).map(|name| {
-            let user =
-                json!({"name": name, "agent": name, "role": "ROLE_AGENT", "password": AGENT_PASSWORD});
-            admin.change("auth.v1.UserService/AddUser", user)
-        });
-        stream::iter(additions).buffered(SIGN_INS_MAX).try_collect::<Vec<_>>().await?;
-        Ok(())
+        let names = Vec::from_iter((0..late_shift(&self.size).end).map(agent_name));
+        let additions = names.iter().map(|name| admin.hire(name, Some(name)));
+        stream::iter(additions).buffered(SIGN_INS_MAX).try_collect().await
     }
 
     pub(super) async fn start_first_shift(&self) -> anyhow::Result<()> {
@@ -137,9 +139,12 @@ impl Company {
         let sign_ins = agents.into_iter().map(async |agent| {
             let site = agent % self.office.sites.len();
             let executor = &self.office.sites[site].executor;
-            let signing_in = Desk::sign_in(self.office.clone(), agent_name(agent), site);
+            let name = agent_name(agent);
+            let signing_in =
+                Desk::sign_in(self.office.clone(), site, name.clone(), name, Duty::Offers);
             let desk = executor.spawn("sign-in", signing_in).await??;
-            let working = executor.spawn("desk", desk.clone().run(self.size.tickets));
+            let working = work(desk.clone(), self.office.clone(), self.size.tickets);
+            let working = executor.spawn("desk", working);
             self.tasks.lock().push(working.abort_on_drop());
             self.desks.lock().insert(agent, desk);
             anyhow::Ok(())
@@ -167,7 +172,7 @@ impl Company {
     pub(super) fn dismiss_busiest(&self) -> Option<String> {
         let mut desks = self.desks.lock();
         let (&agent, _) = desks.iter().max_by_key(|(_, desk)| desk.load())?;
-        desks.remove(&agent).map(|desk| desk.name().to_owned())
+        desks.remove(&agent).map(|desk| desk.agent().to_owned())
     }
 
     /// Starts the customers of all channels, who keep coming until the office closes.
@@ -180,7 +185,7 @@ impl Company {
         let mut tasks = self.tasks.lock();
         tasks.push(self.observer.spawn("mails", mailing).abort_on_drop());
         for _ in 0..self.size.messenger {
-            let writing = self.correspondents.clone().keep_messaging(admin.clone());
+            let writing = self.messenger.clone().keep_messaging(admin.clone());
             tasks.push(self.observer.spawn("messenger", writing).abort_on_drop());
         }
     }
@@ -195,7 +200,7 @@ impl Company {
         self.chats.lock().iter().filter(|chat| !chat.is_finished()).count()
     }
 
-    /// Stops all people and the provider.
+    /// Stops all people.
     pub(super) fn close(&self) {
         self.chats.lock().iter().for_each(Task::abort);
         self.tasks.lock().clear();
@@ -204,9 +209,22 @@ impl Company {
 
     /// Returns the name and the log of each outside server.
     pub(super) fn logs(&self) -> impl Iterator<Item = (String, String)> {
-        let log = self.correspondents.provider.log.lock();
-        let text =
-            format!("{}{} messages exceeded the rate limits\n", log.text(), log.rate_limited);
-        self.correspondents.mail.logs().into_iter().chain([("provider".to_owned(), text)])
+        let provider = ("provider".to_owned(), self.messenger.provider.log.lock().text());
+        self.correspondents.post.logs().into_iter().chain([provider])
+    }
+}
+
+/// Lets an agent work, and search the history of this many tickets from time to time.
+async fn work(desk: Arc<Desk>, office: Arc<Office>, tickets: usize) {
+    let searching = async {
+        loop {
+            office.linger(SEARCH_INTERVAL).await;
+            desk.search(&order_number(office.random.below(tickets as u64) as usize)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = desk.clone().run() => {}
+        () = searching => {}
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
+use workload::admin::{PATIENCE, POLL_INTERVAL, text};
+use workload::chat;
+use workload::ledger::{Channel, DeskState, Subject};
+use workload::mail::MAILBOX;
+use workload::messenger::Adapter;
 
-use super::correspondents::MAILBOX;
+use super::Week;
 use super::faults::Servers;
-use super::ledger::{Channel, DeskState, Subject};
-use super::office::text;
 use super::operator::Conclusion;
 use super::plan::Event;
-use super::{Week, chat};
-use crate::admin::{PATIENCE, POLL_INTERVAL};
-use crate::channels::Adapter;
 
 /// The time in which the visitors of a surge arrive.
 const SURGE_DURATION: Duration = Duration::from_secs(20);
@@ -81,7 +81,8 @@ impl Week<'_> {
 
     /// Takes the provider of a channel down for a while.
     async fn interrupt(&self, channel: Channel) -> anyhow::Result<()> {
-        let outside = &self.company.correspondents;
+        let mail = &self.company.correspondents.post;
+        let provider = &self.company.messenger.provider;
         if channel == Channel::Mail {
             // The time for noticing an outage holds only for a mailbox that has something to send.
             let waiting = async {
@@ -90,18 +91,18 @@ impl Week<'_> {
                 }
             };
             timeout(PATIENCE, waiting).await.context("no agent has got a mail")?;
-            outside.mail.take_down().await?;
+            mail.take_down().await?;
         } else {
-            outside.provider.stop(Adapter::Telegram);
+            provider.stop(Adapter::Telegram);
         }
         let began_us = self.ledger().now_us();
         sleep(self.fault_duration().max(OUTAGE_MIN)).await;
         let account = Subject::Account(account_of(channel).to_owned());
         self.ledger().broken(account, began_us..self.ledger().now_us());
         if channel == Channel::Mail {
-            outside.mail.bring_back().await?;
+            mail.bring_back().await?;
         } else {
-            outside.provider.restore();
+            provider.restore();
         }
         Ok(())
     }
@@ -140,7 +141,7 @@ impl Week<'_> {
     pub(super) async fn choose_for_erasure(&self, servers: &Servers<'_>) -> anyhow::Result<String> {
         let deadline = Instant::now() + 2 * PATIENCE;
         let customer = loop {
-            if let Some(customer) = *self.office().served.lock() {
+            if let Some(customer) = self.company.correspondents.served() {
                 break customer;
             }
             ensure!(Instant::now() < deadline, "no customer with a file has been served");

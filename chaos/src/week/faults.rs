@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use sim::checker::Checker;
 use tokio::time::sleep;
+use workload::admin::POLL_INTERVAL;
+use workload::ledger::Subject;
 
 use super::Week;
-use super::ledger::Subject;
 use super::parties::PublicName;
 use super::plan::Fault;
-use crate::admin::POLL_INTERVAL;
 use crate::faults::{FaultInjector, Roles};
 use crate::monitor::ClusterMonitor;
 use crate::network::TestNetwork;

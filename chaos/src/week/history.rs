@@ -7,11 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use platform::Random;
 use serde_json::json;
-
-use super::correspondents::MAILBOX;
-use super::ledger::Ledger;
-use super::office::FILE_NAME;
-use crate::stored::random_image;
+use workload::ledger::{Ledger, random_image};
+use workload::mail::MAILBOX;
+use workload::office::FILE_NAME;
 
 /// One in this many tickets has a file.
 const FILE_ONE_IN: usize = 25;

@@ -11,12 +11,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use testkit::cluster::LocalCluster;
 use tokio::time::{Instant, sleep};
+use workload::admin::Admin;
+use workload::office::Office;
+use workload::print_event;
 
-use super::office::Office;
-use crate::admin::Admin;
 use crate::cli::Cli;
 use crate::network::TestNetwork;
-use crate::run::print_event;
 
 /// The time that a command may take, with all of its repetitions.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);

@@ -12,12 +12,12 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use serde_json::json;
+use workload::admin::Admin;
+use workload::ledger::Ledger;
 
-pub(crate) use self::mail::{File, Mail, MailSystem};
-pub(crate) use self::name::{PUBLIC_ADDRESS, PUBLIC_URL, PublicName, Resolver};
+pub(crate) use self::mail::MailSystem;
+pub(crate) use self::name::{PUBLIC_ADDRESS, PUBLIC_URL, PublicName};
 use self::program::Program;
-use super::ledger::Ledger;
-use crate::admin::Admin;
 
 /// The agent who works in the browser, and their user.
 pub(crate) const BROWSER_AGENT: &str = "browser";

@@ -7,8 +7,7 @@
 use std::fmt::{self, Display};
 
 use platform::Random;
-
-use super::ledger::Channel;
+use workload::ledger::Channel;
 
 /// What happens to the servers. A site is an index into the scenario's sites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

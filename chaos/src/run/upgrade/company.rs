@@ -12,10 +12,10 @@ use platform::AbortOnDrop;
 use serde_json::{Value, json};
 use service_testkit::fake_mail::{Listeners, MailServer};
 use tokio::time::sleep;
+use workload::admin::{AGENT_PASSWORD, Admin, PATIENCE, items, settle};
 
 use super::answers::differences;
 use super::script::{Action, Script, Step};
-use crate::admin::{AGENT_PASSWORD, Admin, PATIENCE, items, settle};
 
 const MAILBOX: &str = "orders@shop.test";
 /// The old release's answers count once they have not changed for this long. Rules, search indexes

@@ -10,17 +10,15 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use lettre::message::header::ContentType;
-use lettre::message::{Attachment, MultiPart, SinglePart};
-use mail_parser::{MessageParser, MimeHeaders as _};
 use platform::{BoxConn, Env};
 use serde_json::{Value, json};
 use testkit::cluster::NodeLocation;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
+use workload::admin::PATIENCE;
+use workload::mail::{ADDRESS, Delivered, Mail, PostOffice};
 
-use crate::admin::PATIENCE;
 use crate::network::TestNetwork;
 
 const SERVERS: &str = include_str!("../../../../tests/interop/email/servers.sh");
@@ -41,75 +39,6 @@ END
 run_mail_servers "$1"
 "#;
 
-/// An attached file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct File {
-    pub(crate) name: String,
-    pub(crate) bytes: Vec<u8>,
-}
-
-/// A customer's mail to the company. Message IDs have no angle brackets.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Mail {
-    pub(crate) from: String,
-    pub(crate) subject: String,
-    pub(crate) text: String,
-    pub(crate) message_id: String,
-    /// The IDs of the thread's earlier mails, oldest first. This mail answers the last one.
-    pub(crate) references: Vec<String>,
-    pub(crate) files: Vec<File>,
-}
-
-/// A mail in a customer's mailbox.
-#[derive(Debug, Clone)]
-pub(crate) struct Delivered {
-    /// The address of the mailbox.
-    pub(crate) recipient: String,
-    pub(crate) message_id: String,
-    pub(crate) in_reply_to: Option<String>,
-    /// The plain text, including what it quotes.
-    pub(crate) text: String,
-    pub(crate) files: Vec<File>,
-}
-
-impl Mail {
-    fn render(&self) -> anyhow::Result<Vec<u8>> {
-        let mut builder = lettre::Message::builder()
-            .from(self.from.parse()?)
-            .to(MailSystem::ADDRESS.parse()?)
-            .subject(&self.subject)
-            .message_id(Some(format!("<{}>", self.message_id)));
-        let references = Vec::from_iter(self.references.iter().map(|id| format!("<{id}>")));
-        if let Some(parent) = references.last() {
-            builder = builder.in_reply_to(parent.clone()).references(references.join(" "));
-        }
-        let mut parts = MultiPart::mixed().singlepart(SinglePart::plain(self.text.clone()));
-        for file in &self.files {
-            let content_type = ContentType::parse("application/octet-stream")?;
-            let part = Attachment::new(file.name.clone()).body(file.bytes.clone(), content_type);
-            parts = parts.singlepart(part);
-        }
-        Ok(builder.multipart(parts)?.formatted())
-    }
-}
-
-impl Delivered {
-    fn parse(recipient: &str, raw: &[u8]) -> Option<Self> {
-        let mail = MessageParser::default().parse(raw)?;
-        let files = mail.attachments().map(|part| File {
-            name: part.attachment_name().unwrap_or_default().to_owned(),
-            bytes: part.contents().to_vec(),
-        });
-        Some(Self {
-            recipient: recipient.to_owned(),
-            message_id: mail.message_id()?.to_owned(),
-            in_reply_to: mail.in_reply_to().as_text().map(str::to_owned),
-            text: mail.body_text(0).unwrap_or_default().into_owned(),
-            files: files.collect(),
-        })
-    }
-}
-
 /// Postfix and Dovecot. They stop when this is dropped.
 pub(crate) struct MailSystem {
     env: Env,
@@ -119,9 +48,6 @@ pub(crate) struct MailSystem {
 }
 
 impl MailSystem {
-    /// The address of the company's mailbox.
-    pub(crate) const ADDRESS: &str = "help@x.test";
-
     /// Starts the servers, with their files below the run's temporary directory `dir`.
     pub(crate) async fn start(network: &TestNetwork, dir: &Path) -> anyhow::Result<Self> {
         // The servers' unprivileged users must be able to reach their directory.
@@ -135,71 +61,6 @@ impl MailSystem {
         let log = || fs::read_to_string(this.dir.join("start.log")).unwrap_or_default();
         this.run(START).await.with_context(log)?;
         Ok(this)
-    }
-
-    /// Returns the `settings` of `SetChannel` that connect the mailbox, over TLS.
-    pub(crate) fn channel_settings(&self) -> Value {
-        let options = json!({
-            "address": Self::ADDRESS,
-            "password": "secret",
-            "imap_host": self.ip.to_string(),
-            "imap_port": IMAP_PORT.to_string(),
-            "smtp_host": self.ip.to_string(),
-            "smtp_port": SMTP_PORT.to_string(),
-            "ca_file": self.dir.join("ca.pem"),
-        });
-        json!({"adapter": "email", "options": options, "allowPrivateHost": true})
-    }
-
-    /// Submits a customer's mail, and returns when Postfix has queued it.
-    pub(crate) async fn send(&self, mail: &Mail) -> anyhow::Result<()> {
-        let data = String::from_utf8(mail.render()?)?.replace("\r\n.", "\r\n..");
-        let commands = [
-            "HELO client.test".to_owned(),
-            format!("MAIL FROM:<{}>", mail.from),
-            format!("RCPT TO:<{}>", Self::ADDRESS),
-            "DATA".to_owned(),
-            format!("{data}."),
-        ];
-        let network = self.env.network.clone();
-        let address = format!("{}:{SMTP_PORT}", self.ip);
-        let submission = async move {
-            let mut smtp = BufReader::new(network.dial(&address).await?);
-            expect_success(&mut smtp).await?;
-            for command in commands {
-                smtp.write_all(format!("{command}\r\n").as_bytes()).await?;
-                smtp.flush().await?;
-                expect_success(&mut smtp).await?;
-            }
-            smtp.write_all(b"QUIT\r\n").await?;
-            anyhow::Ok(smtp.flush().await?)
-        };
-        // The connection must originate in the observer's network namespace.
-        let task = self.env.edge.spawn("smtp", async move { timeout(PATIENCE, submission).await });
-        task.await?.context("Postfix did not answer")?
-    }
-
-    /// Returns the mails that customers have received since the last call, oldest first.
-    pub(crate) fn take_delivered(&self) -> anyhow::Result<Vec<Delivered>> {
-        let mut delivered = Vec::new();
-        for mailbox in fs::read_dir(self.dir.join("mail"))? {
-            let mailbox = mailbox?;
-            let recipient = mailbox.file_name().to_string_lossy().into_owned();
-            let unread = mailbox.path().join("new");
-            // Dovecot may still be creating the mailbox.
-            if recipient == Self::ADDRESS || !unread.exists() {
-                continue;
-            }
-            for file in fs::read_dir(unread)? {
-                let file = file?;
-                let mail = Delivered::parse(&recipient, &fs::read(file.path())?);
-                let mail = mail.with_context(|| format!("{recipient} got a malformed mail"))?;
-                delivered.push((file.metadata()?.modified()?, mail));
-                fs::rename(file.path(), mailbox.path().join("cur").join(file.file_name()))?;
-            }
-        }
-        delivered.sort_by_key(|(written_at, _)| *written_at);
-        Ok(delivered.into_iter().map(|(_, mail)| mail).collect())
     }
 
     /// Drops every packet from the IMAP and SMTP servers to the nodes. Customers' mail still arrives.
@@ -235,6 +96,73 @@ impl MailSystem {
     }
 }
 
+impl PostOffice for MailSystem {
+    /// Returns the `settings` of `SetChannel` that connect the mailbox, over TLS.
+    fn channel_settings(&self) -> Value {
+        let options = json!({
+            "address": ADDRESS,
+            "password": "secret",
+            "imap_host": self.ip.to_string(),
+            "imap_port": IMAP_PORT.to_string(),
+            "smtp_host": self.ip.to_string(),
+            "smtp_port": SMTP_PORT.to_string(),
+            "ca_file": self.dir.join("ca.pem"),
+        });
+        json!({"adapter": "email", "options": options, "allowPrivateHost": true})
+    }
+
+    /// Submits a customer's mail, and returns when Postfix has queued it.
+    async fn send(&self, mail: &Mail) -> anyhow::Result<()> {
+        let data = String::from_utf8(mail.render()?)?.replace("\r\n.", "\r\n..");
+        let commands = [
+            "HELO client.test".to_owned(),
+            format!("MAIL FROM:<{}>", mail.from),
+            format!("RCPT TO:<{ADDRESS}>"),
+            "DATA".to_owned(),
+            format!("{data}."),
+        ];
+        let network = self.env.network.clone();
+        let address = format!("{}:{SMTP_PORT}", self.ip);
+        let submission = async move {
+            let mut smtp = BufReader::new(network.dial(&address).await?);
+            expect_success(&mut smtp).await?;
+            for command in commands {
+                smtp.write_all(format!("{command}\r\n").as_bytes()).await?;
+                smtp.flush().await?;
+                expect_success(&mut smtp).await?;
+            }
+            smtp.write_all(b"QUIT\r\n").await?;
+            anyhow::Ok(smtp.flush().await?)
+        };
+        // The connection must originate in the observer's network namespace.
+        let task = self.env.edge.spawn("smtp", async move { timeout(PATIENCE, submission).await });
+        task.await?.context("Postfix did not answer")?
+    }
+
+    /// Returns the mails that customers have received since the last call, oldest first.
+    fn take_delivered(&self) -> anyhow::Result<Vec<Delivered>> {
+        let mut delivered = Vec::new();
+        for mailbox in fs::read_dir(self.dir.join("mail"))? {
+            let mailbox = mailbox?;
+            let recipient = mailbox.file_name().to_string_lossy().into_owned();
+            let unread = mailbox.path().join("new");
+            // Dovecot may still be creating the mailbox.
+            if recipient == ADDRESS || !unread.exists() {
+                continue;
+            }
+            for file in fs::read_dir(unread)? {
+                let file = file?;
+                let mail = Delivered::parse(&recipient, &fs::read(file.path())?);
+                let mail = mail.with_context(|| format!("{recipient} got a malformed mail"))?;
+                delivered.push((file.metadata()?.modified()?, mail));
+                fs::rename(file.path(), mailbox.path().join("cur").join(file.file_name()))?;
+            }
+        }
+        delivered.sort_by_key(|(written_at, _)| *written_at);
+        Ok(delivered.into_iter().map(|(_, mail)| mail).collect())
+    }
+}
+
 impl Drop for MailSystem {
     fn drop(&mut self) {
         if let Err(error) = self.command(r#"stop_mail_servers "$1""#).into_std().status() {
@@ -249,24 +177,4 @@ async fn expect_success(smtp: &mut BufReader<BoxConn>) -> anyhow::Result<()> {
     smtp.read_line(&mut reply).await?;
     ensure!(reply.starts_with(['2', '3']), "Postfix answered {reply:?}");
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mail_keeps_its_thread_and_the_bytes_of_its_files() {
-        let mail = Mail {
-            from: "ann@x.test".to_owned(),
-            message_id: "third@x.test".to_owned(),
-            references: vec!["first@x.test".to_owned(), "second@x.test".to_owned()],
-            files: vec![File { name: "list.txt".to_owned(), bytes: b"one\ntwo\n".to_vec() }],
-            ..Mail::default()
-        };
-        let delivered = Delivered::parse("bob@x.test", &mail.render().unwrap()).unwrap();
-        assert_eq!(delivered.message_id, mail.message_id);
-        assert_eq!(delivered.in_reply_to.as_deref(), Some("second@x.test"));
-        assert_eq!(delivered.files, mail.files);
-    }
 }

@@ -21,8 +21,8 @@ use serde_json::json;
 use testkit::cluster::{LocalCluster, NodeLocation};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, interval};
+use workload::admin::Admin;
 
-use crate::admin::Admin;
 use crate::network::TestNetwork;
 use crate::scenario::Scenario;
 

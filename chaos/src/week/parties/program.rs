@@ -21,9 +21,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::admin::POLL_INTERVAL;
-use crate::week::ledger::{Act, Channel, CustomerId, DeskState, Ledger, MessageId, Outcome};
+use workload::admin::POLL_INTERVAL;
+use workload::ledger::{Act, Channel, CustomerId, DeskState, Ledger, MessageId, Outcome};
 
 /// Time allowed for a script's first message, and for its last exchange.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(150);

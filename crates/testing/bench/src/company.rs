@@ -1,21 +1,15 @@
 //! Company benchmark: desks, chats, mail, searches, wallboards and reports on a long history.
 //!
-//! `cluster` starts three nodes with the tickets of the history benchmark. The chats, their schedule
-//! and the samples of each minute are those of the soak benchmark. Staff use the console's protocol:
-//! `console_page` has the console's requests, `page` opens pages, and `desk` and `supervisor` use them.
-//! `mailbox` is the mail server, and `audit` looks for lost mail at the end. `actions` counts what each
-//! of those requests costs.
+//! It runs the people of `workload` without faults, and their ledger looks for lost messages at the end.
+//! `cluster` starts three nodes with the tickets of the history benchmark. The chats are started and
+//! measured as in the soak benchmark. `actions` counts what each of the console's requests costs.
 
 pub mod actions;
-mod audit;
 mod cluster;
-mod desk;
-mod mailbox;
-mod page;
-mod supervisor;
 mod wan;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,21 +17,24 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use cli_services::support::latency::{LatencyHistogram, Percentiles};
 use client::api::GetStatusRequest;
-use console_page::script::{self, Script};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use parking_lot::Mutex;
-use platform::{AbortOnDrop, Executor};
+use platform::Executor;
 use serde::Serialize;
-use testkit::cluster::LocalCluster;
-use tokio::time::{Instant, sleep, sleep_until};
+use testkit::cluster::{LocalCluster, SITES};
+use tokio::time::{Instant, sleep_until};
+use workload::admin::Admin;
+use workload::desk::{Desk, Duty, Share};
+use workload::env::client_env;
+use workload::ledger::{Audit, Channel, Places, Scope};
+use workload::mail::{Correspondents, FakeMail, MAILBOX, Senders};
+use workload::office::{Habits, Log, Office};
+use workload::supervisor;
 
-use self::desk::Desk;
-use self::mailbox::Mailbox;
-use self::page::{Page, Site};
-use crate::args::{BenchCompanyArgs, BenchSoakArgs};
+use crate::args::BenchCompanyArgs;
 use crate::closed_loop::TEXT_BYTES;
-use crate::soak::state::{Soak, SoakState};
-use crate::soak::{self, Minute, SoakReport, customer, round, routing_config};
+use crate::history::data;
+use crate::soak::chats::{self, Minute, minute_line, round};
+use crate::soak::routing_config;
 use crate::{format_latency, setup, usage};
 
 /// The time between two messages of a chat, in seconds.
@@ -52,6 +49,14 @@ const SETUP_MIN: Duration = Duration::from_secs(100);
 /// The services whose calls make up `inbox_p99_ms`: lists, threads, searches and replies.
 const INBOX_SERVICES: [&str; 2] = ["InboxPageService/", "TicketService/"];
 const REPLY: &str = "TicketService/ReplyToTicket";
+/// One in this many desks shows the unassigned tickets, and answers mail.
+const MAIL_DESK_RATIO: usize = 10;
+/// Each mail comes from a new customer. Each has their own domain, or the similar texts would look like a
+/// mail loop and get no automatic answers.
+const SENDERS: Senders = Senders {
+    address_of: |thread| format!("customer-{thread}@customer-{thread}.test"),
+    html_one_in: Some(2),
+};
 
 /// The result of the company benchmark. CPU and memory are those of the three nodes together.
 #[derive(Clone, Debug, Serialize)]
@@ -63,7 +68,7 @@ pub struct CompanyReport {
     pub desks_min: usize,
     /// The fewest chats that were connected at any time.
     pub chats_min: usize,
-    /// From a chat message's scheduled time until the other party has it.
+    /// From the sending of a chat message until the other party has it.
     pub delivery_p99_ms: f64,
     /// The latency of the desks' calls of the ticket service, including the failed ones.
     pub inbox_p99_ms: f64,
@@ -83,16 +88,16 @@ pub struct CompanyReport {
     pub lost: usize,
     pub lost_by_kind: Lost,
     pub chat_messages: u64,
-    /// Scheduled chat messages for which no conversation was ready.
+    /// Scheduled chat messages for which their conversation was not ready.
     pub chat_messages_unsent: u64,
-    /// Chat messages that were refused or not answered. A real client would send them again.
+    /// Chat messages that were refused or not answered.
     pub chat_messages_unacknowledged: usize,
     pub mails: usize,
     /// The replies to mails that the cluster has acknowledged.
     pub mail_replies: usize,
-    /// The console's unary calls, by method.
+    /// The unary calls of the console and the visitors, by method.
     pub calls: BTreeMap<String, CallStats>,
-    /// The number of errors and refusals, by action and reason.
+    /// The number of errors and refusals, by action and reason, and of violations.
     pub errors: BTreeMap<String, u64>,
     pub setup_errors: BTreeMap<String, u64>,
     pub minutes: Vec<Minute>,
@@ -109,9 +114,9 @@ pub struct Memory {
 /// What was sent and did not arrive.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Lost {
-    /// Acknowledged messages that never reached the other party's stream.
+    /// Acknowledged messages that their ticket lacks, or that never reached the other party's stream.
     pub chat_messages: usize,
-    /// Mails whose text is in no ticket of their sender.
+    /// Mails that are in no ticket, or whose ticket was put aside unseen.
     pub mails: usize,
     /// Acknowledged replies that their ticket lacks, or that never reached the mail server.
     pub mail_replies: usize,
@@ -124,100 +129,83 @@ pub struct CallStats {
     pub latency_ms: Percentiles,
 }
 
-#[derive(Default)]
-struct Latencies {
-    inbox: LatencyHistogram,
-    reads: LatencyHistogram,
-    by_method: BTreeMap<String, LatencyHistogram>,
-    /// The size of all responses.
-    bytes: usize,
-}
-
-/// What the benchmark's tasks share.
-pub struct Company {
-    /// The chats, and the counts of all errors.
-    soak: Arc<Soak>,
-    script: Script,
-    mailbox: Mailbox,
-    latencies: Mutex<Latencies>,
-    desks: usize,
-}
-
-impl Company {
-    fn new(soak: Soak, desks: usize) -> anyhow::Result<Arc<Self>> {
-        Ok(Arc::new(Self {
-            soak: Arc::new(soak),
-            script: Script::load()?,
-            mailbox: Mailbox::default(),
-            latencies: Mutex::default(),
-            desks,
-        }))
-    }
-}
-
 /// Runs the company benchmark with the server `binary`.
 pub async fn run(
     binary: &Path,
     args: &BenchCompanyArgs,
     executor: &Executor,
 ) -> anyhow::Result<CompanyReport> {
-    let soak = Soak::new(args.chats as usize, messages_per_second(args));
-    let company = Company::new(soak, args.desks as usize)?;
     let dir = cluster::data_dir(args)?;
     let (cluster, _wan) = Box::pin(cluster::start(binary, &dir, args, executor)).await?;
-    let report = Box::pin(work(&cluster, &company, args, executor)).await;
+    let report = Box::pin(work(&cluster, args, executor)).await;
     report.with_context(|| format!("node logs:\n{}", cluster.logs()))
-}
-
-fn messages_per_second(args: &BenchCompanyArgs) -> u32 {
-    args.chats.div_ceil(MESSAGE_INTERVAL_S)
 }
 
 /// Connects the mailbox, the staff and the customers, and measures.
 async fn work(
     cluster: &LocalCluster,
-    company: &Arc<Company>,
     args: &BenchCompanyArgs,
     executor: &Executor,
 ) -> anyhow::Result<CompanyReport> {
     let started = Instant::now();
-    let soak = &company.soak;
     let chats = args.chats as usize;
-    cluster::configure(cluster, chats, company.desks).await?;
-    let mut tasks = vec![mailbox::connect(&Site::of(cluster, 0), company, executor).await?];
+    cluster::configure(cluster, chats, args.desks as usize).await?;
+    let habits = Habits { message_bytes: Some(TEXT_BYTES), ..Habits::HUMAN };
+    let office = chats::open_office(cluster, habits, executor)?;
+    let admin = Admin::new(&client_env(executor.handle().clone(), 2), cluster).await?;
 
-    eprintln!("signing in {} agents", company.desks);
-    let sign_ins = (0..company.desks).map(async |index| {
-        // These are the assignees of the loaded tickets.
-        let user = format!("agent-{index}");
-        let agent = Some(routing_config::agent_id(index));
-        Site::of(cluster, index).join(company, user, agent).await
-    });
-    let pages: Vec<Page> = stream::iter(sign_ins).buffered(SIGN_INS_MAX).try_collect().await?;
+    let mail_server = FakeMail::start(&admin.env, Ipv4Addr::LOCALHOST.into()).await?;
+    let correspondents = Correspondents::new(&office, mail_server, SENDERS);
+    correspondents.connect(&admin).await?;
+    let receiving = executor.spawn("mailboxes", correspondents.clone().keep_receiving());
+    let mut tasks = vec![receiving.abort_on_drop()];
+
+    let desks = sign_in_agents(&office, &admin, args.desks as usize).await?;
     for index in 0..args.wallboards as usize {
-        let page = Site::of(cluster, index).join(company, format!("board-{index}"), None).await?;
+        let user = format!("board-{index}");
+        admin.hire(&user, None).await?;
+        let page = office.sign_in(index % SITES.len(), &user, None).await?;
         tasks.push(executor.spawn("wallboard", supervisor::show_wallboard(page)).abort_on_drop());
     }
-    let analyst = Site::of(cluster, 0).join(company, "analyst".to_owned(), None).await?;
-    let mut desks = Vec::new();
-    for (index, page) in pages.into_iter().enumerate() {
-        let desk = Arc::new(Desk::new(page, index));
-        tasks.push(executor.spawn("desk", desk.clone().run()).abort_on_drop());
-        desks.push(desk);
-        sleep(ARRIVAL_INTERVAL).await;
-    }
-    soak::wait_for(soak, "desks open", company.desks, |state| state.agents.now).await?;
-    for (slot, channel) in soak::connect(cluster, chats).await?.into_iter().enumerate() {
-        let running = customer::run(soak.clone(), channel, slot);
-        tasks.push(executor.spawn("customer", running).abort_on_drop());
-        sleep(ARRIVAL_INTERVAL).await;
-    }
-    soak::wait_for(soak, "chats assigned", chats, SoakState::assigned).await?;
+    admin.hire("analyst", None).await?;
+    let analyst = office.sign_in(0, "analyst", None).await?;
+
+    let start_desk =
+        |index: usize| executor.spawn("desk", desks[index].clone().run()).abort_on_drop();
+    tasks.extend(chats::start_desks(&office, desks.len(), ARRIVAL_INTERVAL, start_desk).await?);
+    let per_second = args.chats.div_ceil(MESSAGE_INTERVAL_S);
+    tasks
+        .extend(chats::seat_visitors(cluster, &office, chats, per_second, ARRIVAL_INTERVAL).await?);
     sleep_until(started + SETUP_MIN).await;
+
     tasks.push(executor.spawn("reports", supervisor::read_reports(analyst)).abort_on_drop());
     let searching = search(desks, args.searches_per_minute, args.tickets);
     tasks.push(executor.spawn("searches", searching).abort_on_drop());
-    measure(cluster, company, args, tasks).await
+    measure(cluster, &office, &admin, &correspondents, args).await
+}
+
+/// Adds the agents' users, and signs each in at their own site.
+async fn sign_in_agents(
+    office: &Arc<Office>,
+    admin: &Admin,
+    count: usize,
+) -> anyhow::Result<Vec<Arc<Desk>>> {
+    eprintln!("signing in {count} agents");
+    let mail_desks = count.div_ceil(MAIL_DESK_RATIO);
+    let sign_ins = (0..count).map(async |index| {
+        // These are the assignees of the loaded tickets.
+        let user = format!("agent-{index}");
+        let agent = routing_config::agent_id(index);
+        admin.hire(&user, Some(&agent)).await?;
+
+        let duty = if index < mail_desks {
+            Duty::OffersAndNewMail(Share { index, count: mail_desks })
+        } else {
+            Duty::Offers
+        };
+        Desk::sign_in(office.clone(), index % SITES.len(), user, agent, duty).await
+    });
+    stream::iter(sign_ins).buffered(SIGN_INS_MAX).try_collect().await
 }
 
 /// Makes the desks search in turn, on a fixed schedule.
@@ -228,78 +216,112 @@ async fn search(desks: Vec<Arc<Desk>>, per_minute: u32, tickets: u32) {
         number
     });
     let searches = schedule.for_each_concurrent(desks.len(), |number| {
-        desks[number as usize % desks.len()].search(number, tickets)
+        let desk = desks[number as usize % desks.len()].clone();
+        async move { desk.search(&query(number, tickets)).await }
     });
     searches.await;
 }
 
-/// Sends the chat messages and the mails, and checks what has arrived. `_load` runs until then.
+/// Returns an order number, a rare word, a topic, or a topic and a common word.
+fn query(round: u64, tickets: u32) -> String {
+    // Multiplying by a prime scatters the searches over the history.
+    let ticket = round * 7_919 % u64::from(tickets);
+    match round % 4 {
+        0 => data::order_number(ticket),
+        1 => data::rare_word(ticket),
+        2 => data::topic(ticket).to_owned(),
+        _ => format!("{} {}", data::topic(ticket), data::COMMON_WORD),
+    }
+}
+
+/// Sends the mails while the chats are measured, and checks what has arrived.
 async fn measure(
     cluster: &LocalCluster,
-    company: &Company,
+    office: &Office,
+    admin: &Admin,
+    correspondents: &Correspondents<FakeMail>,
     args: &BenchCompanyArgs,
-    _load: Vec<AbortOnDrop<()>>,
 ) -> anyhow::Result<CompanyReport> {
-    let schedule = BenchSoakArgs {
-        customers: args.chats,
-        agents: args.desks,
-        per_second: messages_per_second(args),
-        message_bytes: TEXT_BYTES as u32,
-        seconds: args.seconds,
-        data: None,
-        output: args.output,
-    };
     let terms_before = terms(cluster).await?;
     let memory_start = memory(cluster);
-    *company.latencies.lock() = Latencies::default();
-    let (chats, ()): (SoakReport, ()) = tokio::join!(
-        soak::measure(cluster, &schedule, &company.soak, Duration::ZERO),
-        company.mailbox.deliver(args.mails_per_second, args.seconds),
+    let (mut measured, mailed) = tokio::join!(
+        chats::measure(cluster, office, args.seconds),
+        correspondents.mail_on_schedule(args.mails_per_second, args.seconds),
     );
-    let latencies = std::mem::take(&mut *company.latencies.lock());
+    mailed?;
     let memory_end = memory(cluster);
     let elections = terms(cluster).await?.saturating_sub(terms_before);
 
-    eprintln!("checking every mail and every reply");
-    let audited = audit::run(cluster, &company.mailbox).await?;
+    let audit = audit(office, admin).await?;
+    for violation in audit.verdict().violations {
+        eprintln!("the ledger: {violation}");
+        measured.log.violations.push(violation);
+    }
+    let mails = audit.requests(Channel::Mail);
+    let mail_replies = audit.replies(Channel::Mail);
     let lost = Lost {
-        chat_messages: chats.lost,
-        mails: audited.mails_lost,
-        mail_replies: audited.replies_lost,
+        chat_messages: audit.requests(Channel::Chat).lost + audit.replies(Channel::Chat).lost,
+        mails: mails.lost,
+        mail_replies: mail_replies.lost,
     };
-    let samples = chats.minutes.iter().map(|minute| minute.rss_mib.iter().sum());
-    let reply_p99_ms = latencies.by_method.get(REPLY).map_or(0.0, |calls| calls.percentiles().p99);
-    let calls = latencies.by_method.into_iter().map(|(method, histogram)| {
-        (method, CallStats { count: histogram.count(), latency_ms: histogram.percentiles() })
-    });
+
+    let log = &measured.log;
+    let is_inbox = |method: &str| INBOX_SERVICES.iter().any(|service| method.starts_with(service));
+    let calls =
+        log.latencies.keys().map(|method| (method.clone(), call_stats(log, |it| it == method)));
+    let samples = measured.minutes.iter().map(|minute| minute.rss_mib.iter().sum());
     Ok(CompanyReport {
         tickets: args.tickets,
         round_trip_ms: args.round_trip_ms,
         seconds: args.seconds,
-        desks_min: chats.agents_min,
-        chats_min: chats.customers_min,
-        delivery_p99_ms: chats.delivery_ms.p99,
-        inbox_p99_ms: latencies.inbox.percentiles().p99,
-        read_p99_ms: latencies.reads.percentiles().p99,
-        reply_p99_ms,
-        cpu_cores: chats.server_cpus,
-        generator_cpu_cores: chats.generator_cpus,
+        desks_min: measured.desks_min,
+        chats_min: measured.visitors_min,
+        delivery_p99_ms: measured.delivery_ms.p99,
+        inbox_p99_ms: call_stats(log, is_inbox).latency_ms.p99,
+        read_p99_ms: call_stats(log, |method| is_inbox(method) && method != REPLY).latency_ms.p99,
+        reply_p99_ms: call_stats(log, |method| method == REPLY).latency_ms.p99,
+        cpu_cores: measured.cpus.servers,
+        generator_cpu_cores: measured.cpus.generator,
         rss_mib: round(samples.fold(memory_start.rss_mib.max(memory_end.rss_mib), f64::max)),
         memory_start,
         memory_end,
         elections,
         lost: lost.chat_messages + lost.mails + lost.mail_replies,
         lost_by_kind: lost,
-        chat_messages: chats.activity.customer_messages + chats.activity.agent_messages,
-        chat_messages_unsent: chats.activity.unsent,
-        chat_messages_unacknowledged: chats.undelivered - chats.lost,
-        mails: audited.mails,
-        mail_replies: audited.replies,
+        chat_messages: measured.messages.requests + measured.messages.replies,
+        chat_messages_unsent: measured.unsent(),
+        chat_messages_unacknowledged: measured.messages.undelivered - measured.messages.lost,
+        mails: mails.acknowledged,
+        mail_replies: mail_replies.acknowledged,
         calls: calls.collect(),
-        errors: chats.errors,
-        setup_errors: chats.setup_errors,
-        minutes: chats.minutes,
+        errors: log.errors(),
+        setup_errors: measured.setup_errors,
+        minutes: measured.minutes,
     })
+}
+
+/// Compares the tickets of the mails and the chats with the ledger. The loaded ones are not read.
+async fn audit(office: &Office, admin: &Admin) -> anyhow::Result<Audit> {
+    eprintln!("checking every message");
+    let mut accounts = vec![MAILBOX.to_owned()];
+    for site in 0..SITES.len() {
+        accounts.extend([false, true].map(|has_bot| routing_config::account(site, has_bot)));
+    }
+    let admins = admin.by_node();
+    let sites = SITES.map(|(name, _)| name.to_owned());
+    let places = Places { admins: &admins, sites: &sites, dirs: &[] };
+    office.ledger.settle_and_audit(&places, &accounts, Scope::COMPANY).await
+}
+
+/// Summarizes the calls of the methods that `is_wanted` selects.
+fn call_stats(log: &Log, is_wanted: impl Fn(&str) -> bool) -> CallStats {
+    let mut histogram = LatencyHistogram::default();
+    for (method, latencies) in &log.latencies {
+        if is_wanted(method) {
+            latencies.iter().for_each(|latency| histogram.record(*latency));
+        }
+    }
+    CallStats { count: histogram.count(), latency_ms: histogram.percentiles() }
 }
 
 /// Returns the sum of the terms of all Raft groups.
@@ -364,6 +386,6 @@ pub fn lines(report: &CompanyReport) -> Vec<String> {
     lines.extend(report.calls.iter().map(|(method, calls)| {
         format!("{method:<44} {:>8}   {}", calls.count, format_latency(&calls.latency_ms))
     }));
-    lines.extend(report.minutes.iter().map(soak::minute_line));
+    lines.extend(report.minutes.iter().map(minute_line));
     lines
 }

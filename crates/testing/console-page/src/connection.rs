@@ -146,18 +146,29 @@ impl Connection {
         *self.token.lock() = Some(token.to_owned());
     }
 
+    /// Returns true if the page knows another address to move to.
+    pub fn can_fail_over(&self) -> bool {
+        self.origins.len() > 1
+    }
+
     /// Calls a method, such as `TicketService/GetTicket`.
     pub async fn call(&self, method: &str, request: &Value) -> Result<Value, Failure> {
         let response = self.unary(&Method::find(method)?, request).await?;
         Ok(wire::parse(&response))
     }
 
-    /// Calls a method until it succeeds or fails permanently, as the console's outbox does.
-    pub async fn insist(&self, method: &str, request: &Value) -> Result<Value, Failure> {
+    /// Calls a method until it succeeds or fails permanently, as the console's outbox does. `on_retry`
+    /// gets each temporary failure.
+    pub async fn insist(
+        &self,
+        method: &str,
+        request: &Value,
+        on_retry: &(dyn Fn(&Failure) + Sync),
+    ) -> Result<Value, Failure> {
         let path = Method::find(method)?.path;
         let body = request.to_string().into();
-        let response = self.retry(http::Method::POST, &path, body, Duration::MAX).await?;
-        Ok(wire::parse(&response))
+        let response = self.retry_for(http::Method::POST, &path, body, Duration::MAX, on_retry);
+        Ok(wire::parse(&response.await?))
     }
 
     pub(crate) async fn unary(&self, method: &Method, request: &Value) -> Result<Bytes, Failure> {
@@ -165,18 +176,18 @@ impl Connection {
         if method.path == HEARTBEAT_PATH {
             *self.heartbeat.lock() = Some(body.clone());
         }
-        self.retry(http::Method::POST, &method.path, body, self.timing.patience).await
+        self.retry(http::Method::POST, &method.path, body).await
     }
 
     /// Sends a file to a signed path, and returns the attachment.
     pub async fn upload(&self, path: &str, content: Vec<u8>) -> Result<Value, Failure> {
-        let response = self.retry(http::Method::PUT, path, content.into(), self.timing.patience);
+        let response = self.retry(http::Method::PUT, path, content.into());
         Ok(wire::parse(&response.await?))
     }
 
     /// Returns the file at a signed path.
     pub async fn download(&self, path: &str) -> Result<Vec<u8>, Failure> {
-        let response = self.retry(http::Method::GET, path, Bytes::new(), self.timing.patience);
+        let response = self.retry(http::Method::GET, path, Bytes::new());
         Ok(response.await?.into())
     }
 
@@ -359,12 +370,17 @@ impl Connection {
         self.serving.send_if_modified(|serving| std::mem::replace(serving, origin) != origin);
     }
 
-    async fn retry(
+    async fn retry(&self, verb: http::Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+        self.retry_for(verb, path, body, self.timing.patience, &|_| {}).await
+    }
+
+    async fn retry_for(
         &self,
         verb: http::Method,
         path: &str,
         body: Bytes,
         patience: Duration,
+        on_retry: &(dyn Fn(&Failure) + Sync),
     ) -> Result<Bytes, Failure> {
         let started = Instant::now();
         let mut attempt = 0;
@@ -382,7 +398,10 @@ impl Connection {
                 Err(failure) => failure,
             };
             match self.recover(&failure, origin, attempt) {
-                Some(delay) if started.elapsed() + delay < patience => sleep(delay).await,
+                Some(delay) if started.elapsed() + delay < patience => {
+                    on_retry(&failure);
+                    sleep(delay).await;
+                }
                 _ => return Err(failure),
             }
             attempt += 1;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, join3};
+use futures::future::{join, join_all, join3};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ pub struct Page<C> {
     /// What the page shares with the others.
     pub company: Arc<C>,
     /// The connection, for requests that are not in the script.
-    pub connection: Connection,
+    pub connection: Arc<Connection>,
     /// The variables that every request can use.
     variables: Mutex<Variables>,
 }
@@ -78,10 +78,20 @@ impl<C: Company> Page<C> {
         let credentials = json!({"name": name, "password": password});
         let signed_in = connection.call("AuthService/SignIn", &credentials).await?;
         connection.authorize(signed_in["token"].as_str().unwrap_or_default());
+        Ok(Self::new(company, Arc::new(connection), name, agent))
+    }
+
+    /// Creates a page on a connection that has its token already, and that other pages may share.
+    pub fn new(
+        company: &Arc<C>,
+        connection: Arc<Connection>,
+        device: &str,
+        agent: Option<String>,
+    ) -> Self {
         let variables = script::variables(
-            json!({"agent": agent, "deviceId": name, "session": "0", "focus": {}, "streamId": "none"}),
+            json!({"agent": agent, "deviceId": device, "session": "0", "focus": {}, "streamId": "none"}),
         );
-        Ok(Self { company: company.clone(), connection, variables: Mutex::new(variables) })
+        Self { company: company.clone(), connection, variables: Mutex::new(variables) }
     }
 
     /// Sets a variable for all later requests.
@@ -122,15 +132,51 @@ impl<C: Company> Page<C> {
     /// Makes the calls of an action. Returns `local` with the variables that they keep.
     pub async fn perform(&self, action: &[Vec<Call>], mut local: Variables) -> Variables {
         for step in action {
-            let results = join_all(step.iter().map(|call| self.call(call, &local))).await;
-            for (call, result) in step.iter().zip(results) {
-                match result {
-                    Ok(kept) => local.extend(kept),
-                    Err(failure) => self.company.count_failure(&call.method.name, &failure),
-                }
-            }
+            let kept = self.call_all(step.iter().collect(), &local).await;
+            local.extend(kept);
         }
         local
+    }
+
+    /// Like `perform`, but runs `own` in place of the action's call of `method`, and returns its result.
+    pub async fn perform_with<T>(
+        &self,
+        action: &[Vec<Call>],
+        local: Variables,
+        method: &str,
+        own: impl Future<Output = T>,
+    ) -> T {
+        let is_replaced = |call: &Call| call.method.name == method;
+        let position = action.iter().position(|step| step.iter().any(is_replaced));
+        let Some(position) = position else {
+            let failure = Failure::new("SKIPPED", &"the action has no such call");
+            self.company.count_failure(method, &failure);
+            return own.await;
+        };
+        let others = Vec::from_iter(action[position].iter().filter(|call| !is_replaced(call)));
+
+        let local = self.perform(&action[..position], local).await;
+        let (_, result) = join(self.call_all(others, &local), own).await;
+        self.perform(&action[position + 1..], local).await;
+        result
+    }
+
+    /// Makes calls at the same time, and counts their failures. Returns the variables that they keep.
+    async fn call_all(&self, calls: Vec<&Call>, local: &Variables) -> Variables {
+        let mut running = Vec::new();
+        for call in &calls {
+            running.push(self.call(call, local));
+        }
+        let results = join_all(running).await;
+
+        let mut kept = Variables::new();
+        for (call, result) in calls.iter().zip(results) {
+            match result {
+                Ok(variables) => kept.extend(variables),
+                Err(failure) => self.company.count_failure(&call.method.name, &failure),
+            }
+        }
+        kept
     }
 
     /// Repeats each poll forever. As in the console, the pause begins with the response.

@@ -9,24 +9,37 @@ mod chat;
 mod meter;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use console_page::script::{Variables, variables};
+use console_page::{Company as _, ListedTicket};
 use platform::memory::{self, ManualClock};
-use platform::{AbortOnDrop, Env};
+use platform::{AbortOnDrop, Env, Random};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use workload::admin::new_user;
+use workload::ledger::{Ledger, Outcome};
+use workload::mail::{Correspondents, FakeMail, MAILBOX, PostOffice as _, thread_number};
+use workload::office::{Habits, Office, Person};
 
 use self::meter::{Meter, ROUND_TRIP, Tally};
-use super::page::{ListedTicket, Page, Site};
-use super::script::{Variables, variables};
-use super::{Company, Latencies, mailbox};
+use super::SENDERS;
+use crate::soak::chats::TIMING;
 use crate::soak::routing_config;
-use crate::soak::state::Soak;
 
+type Page = console_page::Page<Person>;
+
+/// The site of the mailbox, the chat and one desk.
+const HOME: usize = 0;
+/// The site of the other desk.
+const AWAY: usize = 1;
+/// The token of a development cluster's admin.
+const ADMIN_TOKEN: &str = "dev";
 /// The mails that arrive at once, and then fill the list. At 100 a second, they take 15 round trips.
 const BURST_MAILS: usize = 300;
 /// How long the background work of an action may take.
@@ -98,7 +111,8 @@ struct Desk {
 struct Bench {
     env: Env,
     meter: Arc<Meter>,
-    company: Arc<Company>,
+    office: Arc<Office>,
+    correspondents: Arc<Correspondents<FakeMail>>,
     report: ActionsReport,
 }
 
@@ -129,21 +143,26 @@ fn simulated_env() -> Env {
 async fn perform_all() -> anyhow::Result<ActionsReport> {
     let env = simulated_env();
     let meter = Arc::new(Meter::start(&env).await?);
-    let (home, away) = (meter.site("fra")?, meter.site("sha")?);
-    let company = Company::new(Soak::new(1, 1), 2)?;
-    let _mail_server = mailbox::connect(&home, &company, &env.edge).await?;
-    let mut bench = Bench { env, meter, company, report: ActionsReport::new() };
+    let sites = vec![meter.site("fra")?, meter.site("sha")?];
+    let habits = Habits { timing: TIMING, ..Habits::PROMPT };
+    let office = Office::new(Ledger::new(0), Random::from_seed(2), sites, habits, None)?;
+    let mail_server = FakeMail::start(&env, Ipv4Addr::LOCALHOST.into()).await?;
+    let channel = json!({"account": MAILBOX, "settings": mail_server.channel_settings()});
+    let correspondents = Correspondents::new(&office, mail_server, SENDERS);
+    let mut bench = Bench { env, meter, office, correspondents, report: ActionsReport::new() };
+
+    bench.set_up(HOME, "ChannelService/SetChannel", channel).await?;
     bench.take_in_burst().await?;
-    let near = open_desk(bench.env.clone(), bench.join(&home, 0).await?).await;
-    drop(bench.join(&away, 1).await?);
+    let near = open_desk(bench.env.clone(), bench.join(HOME).await?).await;
+    drop(bench.join(AWAY).await?);
     sleep(SETTLE_SETUP).await;
 
-    let far = bench.sign_in(&away, 1).await?;
+    let far = bench.sign_in(AWAY).await?;
     bench.read(&far).await?;
     bench.answer("reply_other_site", &far).await?;
     drop(far);
     bench.answer("reply_own_site", &near).await?;
-    Box::pin(bench.chat(&home, &near)).await?;
+    Box::pin(bench.chat(&near)).await?;
     Ok(bench.report)
 }
 
@@ -173,16 +192,20 @@ impl Bench {
         action: impl Future<Output = anyhow::Result<(Duration, T)>>,
     ) -> anyhow::Result<T> {
         let before = self.meter.read().await?;
-        *self.company.latencies.lock() = Latencies::default();
+        let earlier_errors = self.office.take_log().errors();
+        ensure!(earlier_errors.is_empty(), "calls failed before {name}: {earlier_errors:?}");
+
         let (waited, output) = action.await?;
         sleep(settle).await;
         let (entries_by_cause, quorum_reads_by_cause) = self.meter.since(&before).await?;
-        let mut calls = std::mem::take(&mut *self.company.latencies.lock());
-        calls.by_method.remove(HEARTBEAT);
-        let counted = calls.by_method.into_iter().map(|(method, calls)| (method, calls.count()));
+        let mut calls = self.office.take_log();
+        let errors = calls.errors();
+        ensure!(errors.is_empty(), "calls failed during {name}: {errors:?}");
+
+        calls.latencies.remove(HEARTBEAT);
+        let counted =
+            calls.latencies.into_iter().map(|(method, calls)| (method, calls.len() as u64));
         let rpcs_by_method = Tally::from_iter(counted);
-        let errors = self.company.soak.state().errors.clone();
-        ensure!(errors.is_empty(), "calls failed before the end of {name}: {errors:?}");
         let cost = Cost {
             round_trips: waited.div_duration_f64(ROUND_TRIP).round() as u64,
             entries: entries_by_cause.values().sum(),
@@ -198,17 +221,27 @@ impl Bench {
         Ok(output)
     }
 
-    async fn join(&self, site: &Site, index: usize) -> anyhow::Result<Page> {
-        let agent = Some(routing_config::agent_id(index));
-        site.join(&self.company, format!("agent-{index}"), agent).await
+    /// Makes a call that sets up the benchmark, as an admin.
+    async fn set_up(&self, site: usize, method: &str, mut request: Value) -> anyhow::Result<()> {
+        request["requestId"] = self.office.random.uuid().into();
+        self.office.gateway(site, ADMIN_TOKEN)?.call(method, &request).await?;
+        Ok(())
     }
 
-    async fn sign_in(&mut self, site: &Site, index: usize) -> anyhow::Result<Desk> {
-        let (env, company) = (self.env.clone(), self.company.clone());
-        let agent = Some(routing_config::agent_id(index));
+    /// Adds the user of a site's agent, and signs them in.
+    async fn join(&self, site: usize) -> anyhow::Result<Page> {
+        let user = format!("agent-{site}");
+        let agent = routing_config::agent_id(site);
+        self.set_up(site, "UserService/AddUser", new_user(&user, Some(&agent))).await?;
+        self.office.sign_in(site, &user, Some(agent)).await
+    }
+
+    async fn sign_in(&mut self, site: usize) -> anyhow::Result<Desk> {
+        let (env, office) = (self.env.clone(), self.office.clone());
+        let agent = Some(routing_config::agent_id(site));
         let signing_in = async {
             let started = Instant::now();
-            let page = site.sign_in(&company, format!("agent-{index}"), agent).await?;
+            let page = office.sign_in(site, &format!("agent-{site}"), agent).await?;
             let desk = open_desk(env, page).await;
             Ok((started.elapsed(), desk))
         };
@@ -218,11 +251,11 @@ impl Bench {
     /// Fills the mailbox, and waits until every mail is a ticket.
     async fn take_in_burst(&mut self) -> anyhow::Result<()> {
         sleep(SETTLE_REPLY).await;
-        let (company, meter) = (self.company.clone(), self.meter.clone());
+        let (correspondents, meter) = (self.correspondents.clone(), self.meter.clone());
         let arriving = async {
             let before = meter.read().await?;
             for _ in 0..BURST_MAILS {
-                company.mailbox.deliver_one();
+                correspondents.write(&correspondents.start_thread(), Vec::new()).await?;
             }
             let stored = async {
                 while meter.tickets_since(&before).await < BURST_MAILS {
@@ -237,7 +270,7 @@ impl Bench {
 
     /// Lists and searches the tickets of another site.
     async fn read(&mut self, desk: &Desk) -> anyhow::Result<()> {
-        let script = &desk.page.company.script.desk;
+        let script = &desk.page.company.script().desk;
         let listing = timed(desk.page.perform(&script.open_view, Variables::new()));
         self.measure("list_view", SETTLE, async { Ok(listing.await) }).await?;
         let query = variables(json!({"query": "parcel"}));
@@ -251,21 +284,34 @@ impl Bench {
     async fn answer(&mut self, name: &'static str, desk: &Desk) -> anyhow::Result<()> {
         let earlier = ["mail_in", "open_mail"].map(|kept| self.report.remove_entry(kept));
         let page = &desk.page;
-        let script = &page.company.script.desk;
+        let script = &page.company.script().desk;
+        let correspondents = self.correspondents.clone();
+        let thread = correspondents.start_thread();
         let arriving = async {
-            let mail = page.company.mailbox.deliver_one();
-            let (waited, ticket_id) = timed(desk.shown(mail)).await;
-            Ok((waited, mailbox::variables_of(mail, &ticket_id?)))
+            let request = correspondents.write(&thread, Vec::new()).await?.request;
+            let (waited, ticket_id) = timed(desk.shown(thread.number)).await;
+            Ok((waited, (request, ticket_id?)))
         };
-        let known = self.measure("mail_in", SETTLE, arriving).await?;
+        let (request, ticket_id) = self.measure("mail_in", SETTLE, arriving).await?;
+
+        let ledger = self.office.ledger.clone();
+        let reply = ledger.reply(&page.company.name, &request.marker()).context("no request")?;
+        let known = variables(json!({
+            "ticketId": ticket_id,
+            // This costs as much as the next ticket of a real list.
+            "nextTicketId": ticket_id,
+            "address": thread.address,
+            "html": format!("<div>{}</div>", self.office.answer(reply)),
+        }));
         let opening = timed(page.perform(&script.open_mail, known));
         let known = self.measure("open_mail", SETTLE, async { Ok(opening.await) }).await?;
         self.report.extend(earlier.into_iter().flatten());
-        let sent_before = page.company.mailbox.log.lock().answered.len();
+
         let answering = timed(page.perform(&script.answer_mail, known));
         self.measure(name, SETTLE_REPLY, async { Ok(answering.await) }).await?;
-        let sent = page.company.mailbox.log.lock().answered.len();
-        ensure!(sent == sent_before + 1, "the mail of {name} was not sent");
+        ledger.settled(reply, Outcome::Acknowledged);
+        correspondents.receive()?;
+        ensure!(ledger.outstanding().replies == 0, "the mail of {name} was not sent");
         Ok(())
     }
 }
@@ -278,12 +324,12 @@ async fn open_desk(env: Env, page: Page) -> Desk {
     let follower = page.clone();
     let following = async move {
         let on_ticket = |ticket: ListedTicket| {
-            let mail = mailbox::number_of(&ticket.subject);
+            let mail = thread_number(&ticket.subject);
             shown.send_modify(|shown| shown.extend(mail.map(|mail| (mail, ticket.ticket_id))));
         };
         follower.follow_changes(&on_ticket).await;
     };
-    let script = &page.company.script;
+    let script = page.company.script();
     page.perform(&script.open_console, Variables::new()).await;
     let following = env.edge.spawn("changes", following).abort_on_drop();
     page.perform(&script.desk.open, Variables::new()).await;

@@ -15,13 +15,13 @@ use testkit::cluster::{ClusterSetup, LocalCluster, NodeLocation, SITES, admin_to
 use tickets::v1::{ListTicketsRequest, TicketFilter};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
+use workload::mail::MAILBOX;
 
-use super::mailbox;
 use super::wan::Wan;
 use crate::args::BenchCompanyArgs;
 use crate::history::{self, data};
 use crate::setup::{self, BenchDir};
-use crate::soak::routing_config;
+use crate::soak::{chats, routing_config};
 
 /// The initial routing configuration's file, which also marks a directory of this benchmark.
 const ROUTING_FILE: &str = "company-routing.toml";
@@ -63,7 +63,7 @@ pub async fn start(
         locations,
         profile: is_wan.then(|| "global".to_owned()),
         routing_config: Some(routing),
-        overrides: vec!["limits.connection_age_s=86400".to_owned()],
+        overrides: chats::overrides(),
         ..ClusterSetup::default()
     };
     eprintln!("starting three nodes in {}", running.display());
@@ -159,7 +159,7 @@ pub fn routing_toml(chats: usize, desks: usize) -> String {
         "[channel.email]\ncost = 1\n[queue.mail]\ndistribution = \"pick\"\nwaiting_max = 1000000\n"
             .to_owned(),
         account(data::ACCOUNT, "backlog", "support"),
-        account(mailbox::ACCOUNT, "email", "mail"),
+        account(MAILBOX, "email", "mail"),
     ]
     .concat()
 }

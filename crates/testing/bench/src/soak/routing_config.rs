@@ -6,7 +6,7 @@
 use testkit::cluster::SITES;
 
 /// The prefix of the channel accounts that have a bot.
-pub const BOT_ACCOUNT_PREFIX: &str = "bot-";
+const BOT_ACCOUNT_PREFIX: &str = "bot-";
 
 const COMMON: &str = r#"[policy]
 customer_commands_max = 0

@@ -14,22 +14,57 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
+use parking_lot::Mutex;
 use platform::real::Tcp;
 use platform::{BoxConn, Executor, Listener, Network as _};
+use serde::Serialize;
 use testkit::bearer::AuthChannel;
 use testkit::cluster::{LocalCluster, SITES};
 use tickets::v1::{CreateTicketRequest, NewComment, UpdateTicketRequest};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{interval, sleep};
+use workload::office::Office;
 
 use super::routing_config;
-use super::state::{Failure, RETRY_DELAY, Soak};
 use crate::{load, setup};
 
 /// The number of wallboards. Half of them poll every second, and half stream statistics.
 pub const WALLBOARDS: usize = 10;
 /// The events that the webhook receives: about one per conversation.
 const EVENT_TYPES: [&str; 3] = ["conversation.closed", "bot.*", "ticket.*"];
+/// The delay before a failed stream is replaced.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// What the services have done.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Services {
+    pub tickets_created: u64,
+    pub tickets_updated: u64,
+    pub webhook_deliveries: u64,
+    pub wallboard_polls: u64,
+    pub statistics_updates: u64,
+}
+
+/// What the loops of the side load share.
+pub struct SideLoad {
+    /// Counts the errors.
+    office: Arc<Office>,
+    counts: Mutex<Services>,
+}
+
+impl SideLoad {
+    pub fn new(office: &Arc<Office>) -> Arc<Self> {
+        Arc::new(Self { office: office.clone(), counts: Mutex::default() })
+    }
+
+    pub fn counts(&self) -> Services {
+        *self.counts.lock()
+    }
+
+    fn count_failure(&self, action: &str, error: &CallError) {
+        self.office.count_error(action, error.reason_name(), &error.to_string());
+    }
+}
 
 /// Enables the built-in bot on each site's bot account.
 pub async fn enable_bots(cluster: &LocalCluster) -> anyhow::Result<()> {
@@ -48,7 +83,7 @@ pub async fn enable_bots(cluster: &LocalCluster) -> anyhow::Result<()> {
 /// Adds the webhook, and returns the loops that make up the side load. None of them ends.
 pub async fn prepare<'a>(
     cluster: &LocalCluster,
-    soak: &'a Arc<Soak>,
+    side: &'a Arc<SideLoad>,
     executor: &'a Executor,
 ) -> anyhow::Result<FuturesUnordered<LocalBoxFuture<'a, ()>>> {
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -63,28 +98,28 @@ pub async fn prepare<'a>(
     client.call(request).await.context("adding the webhook")?;
 
     let loops = FuturesUnordered::new();
-    loops.push(accept_webhooks(soak, listener, executor).boxed_local());
-    loops.push(write_tickets(soak, client).boxed_local());
+    loops.push(accept_webhooks(side, listener, executor).boxed_local());
+    loops.push(write_tickets(side, client).boxed_local());
     for site in (0..SITES.len()).cycle().take(WALLBOARDS / 2) {
-        loops.push(poll_wallboard(soak, setup::admin_client(cluster, site)?).boxed_local());
+        loops.push(poll_wallboard(side, setup::admin_client(cluster, site)?).boxed_local());
         for channel in load::connect(&cluster.nodes[site].api, &cluster.token, 1).await? {
-            loops.push(watch_statistics(soak, channel).boxed_local());
+            loops.push(watch_statistics(side, channel).boxed_local());
         }
     }
     Ok(loops)
 }
 
-async fn write_tickets(soak: &Soak, client: Client) {
+async fn write_tickets(side: &SideLoad, client: Client) {
     let mut seconds = interval(Duration::from_secs(1));
     for number in 0..usize::MAX {
         seconds.tick().await;
-        if let Err(error) = write_ticket(soak, &client, number).await {
-            soak.count_failure("ticket", error);
+        if let Err(error) = write_ticket(side, &client, number).await {
+            side.count_failure("ticket", &error);
         }
     }
 }
 
-async fn write_ticket(soak: &Soak, client: &Client, number: usize) -> Result<(), CallError> {
+async fn write_ticket(side: &SideLoad, client: &Client, number: usize) -> Result<(), CallError> {
     let comment = |text: &str| NewComment { text: text.to_owned(), ..Default::default() };
     let create = CreateTicketRequest {
         account: routing_config::account(number, false),
@@ -94,54 +129,64 @@ async fn write_ticket(soak: &Soak, client: &Client, number: usize) -> Result<(),
         ..Default::default()
     };
     let ticket = client.call(create).await?.ticket.unwrap_or_default();
-    soak.state().activity.tickets_created += 1;
+    side.counts.lock().tickets_created += 1;
     let update = UpdateTicketRequest {
         ticket_id: ticket.ticket_id,
         comment: Some(comment("The carrier is looking for it.")),
         ..Default::default()
     };
     client.call(update).await?;
-    soak.state().activity.tickets_updated += 1;
+    side.counts.lock().tickets_updated += 1;
     Ok(())
 }
 
-async fn poll_wallboard(soak: &Soak, client: Client) {
+async fn poll_wallboard(side: &SideLoad, client: Client) {
     loop {
         match client.call(reports::wallboard::v1::GetWallboardRequest {}).await {
-            Ok(_) => soak.state().activity.wallboard_polls += 1,
-            Err(error) => soak.count_failure("wallboard", error),
+            Ok(_) => side.counts.lock().wallboard_polls += 1,
+            Err(error) => side.count_failure("wallboard", &error),
         }
         sleep(Duration::from_secs(1)).await;
     }
 }
 
-async fn watch_statistics(soak: &Soak, channel: AuthChannel) {
+async fn watch_statistics(side: &SideLoad, channel: AuthChannel) {
     loop {
-        let read = read_statistics(soak, channel.clone()).await;
-        soak.count_failure("statistics stream", read.unwrap_or_else(Failure::from));
+        let action = "statistics stream";
+        match read_statistics(side, channel.clone()).await {
+            Ok(reason) => side.office.count_error(action, reason, "the server closed the stream"),
+            Err(status) => side.count_failure(action, &CallError::from_status(&status)),
+        }
         sleep(RETRY_DELAY).await;
     }
 }
 
 /// Counts the updates on one statistics stream, and returns why it ended.
-async fn read_statistics(soak: &Soak, channel: AuthChannel) -> Result<Failure, tonic::Status> {
+async fn read_statistics(
+    side: &SideLoad,
+    channel: AuthChannel,
+) -> Result<&'static str, tonic::Status> {
     let mut stub = SupervisorServiceClient::new(channel);
     let request = api::WatchRealtimeStatsRequest::default();
     let mut updates = stub.watch_realtime_stats(request).await?.into_inner();
     while let Some(update) = updates.message().await? {
         if let Some(Response::Ended(ended)) = &update.response {
-            return Ok(Failure::ended(Some(ended)));
+            return Ok(client::reason_name(ended.reason()));
         }
-        soak.state().activity.statistics_updates += 1;
+        side.counts.lock().statistics_updates += 1;
     }
-    Ok(Failure::ended(None))
+    Ok("STREAM_CLOSED")
 }
 
-async fn accept_webhooks(soak: &Arc<Soak>, mut listener: Box<dyn Listener>, executor: &Executor) {
+async fn accept_webhooks(
+    side: &Arc<SideLoad>,
+    mut listener: Box<dyn Listener>,
+    executor: &Executor,
+) {
     loop {
         match listener.accept().await {
             Ok((connection, _)) => {
-                let receiving = receive_webhooks(soak.clone(), connection);
+                let receiving = receive_webhooks(side.clone(), connection);
                 executor.spawn("webhook receiver", receiving).detach();
             }
             Err(_) => sleep(RETRY_DELAY).await,
@@ -150,7 +195,7 @@ async fn accept_webhooks(soak: &Arc<Soak>, mut listener: Box<dyn Listener>, exec
 }
 
 /// Counts and acknowledges the HTTP/1.1 requests on one connection. Each has a `Content-Length`.
-async fn receive_webhooks(soak: Arc<Soak>, connection: BoxConn) -> io::Result<()> {
+async fn receive_webhooks(side: Arc<SideLoad>, connection: BoxConn) -> io::Result<()> {
     let mut connection = BufReader::new(connection);
     let (mut line, mut body) = (String::new(), Vec::new());
     while connection.read_line(&mut line).await? > 0 {
@@ -160,7 +205,7 @@ async fn receive_webhooks(soak: Arc<Soak>, connection: BoxConn) -> io::Result<()
             body.resize(length, 0_u8);
         } else if line == "\r\n" {
             connection.read_exact(&mut body).await?;
-            soak.state().activity.webhook_deliveries += 1;
+            side.counts.lock().webhook_deliveries += 1;
             let response = b"HTTP/1.1 204 No Content\r\n\r\n";
             connection.write_all(response).await?;
             connection.flush().await?;

@@ -1,21 +1,21 @@
 //! The actions of a live chat.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use client::api::agent_session_response::Response;
-use client::api::{CloseRequest, OpenRequest, SendRequest};
-use client::{BoxIo, Client, ClientDeps, Options};
+use client::api::{AgentSessionResponse, CloseRequest, OpenRequest, SendRequest};
+use client::{Client, Options};
+use console_page::script::{Variables, variables};
+use console_page::{Company as _, Messages};
 use platform::Env;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use workload::env::client_deps;
+use workload::office::Site;
 
-use super::{Bench, Desk, SETTLE, SHOWN_TIMEOUT, timed};
-use crate::company::desk::next_response;
-use crate::company::page::{Page, Site};
-use crate::company::script::{Variables, variables};
+use super::{ADMIN_TOKEN, Bench, Desk, HOME, Page, SETTLE, SHOWN_TIMEOUT, timed};
 use crate::soak::routing_config;
 
 /// The messages of a chat. The customer and the agent take turns.
@@ -34,18 +34,20 @@ struct Parties<'a> {
 }
 
 fn client(env: &Env, site: &Site) -> anyhow::Result<Client> {
-    let (network, random, executor) = (env.network.clone(), env.random.fork(), env.edge.clone());
-    let deps = ClientDeps {
-        dial: Arc::new(move |address: String| {
-            let network = network.clone();
-            async move { Ok(Box::new(network.dial(&address).await?) as BoxIo) }
-        }),
-        random: Arc::new(move || random.next_u64()),
-        spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
-    };
     let options = Options { learn_endpoints: false, ..Options::default() };
-    let client = Client::connect_with(vec![site.address.clone()], options, deps)?;
-    Ok(client.with_token(&site.admin_token)?)
+    let client = Client::connect_with(site.addresses.clone(), options, client_deps(env))?;
+    Ok(client.with_token(ADMIN_TOKEN)?)
+}
+
+/// Returns the next response of an agent's session. Its end is a failure.
+async fn next_response(session: &mut Messages) -> anyhow::Result<Option<Response>> {
+    let json = serde_json::from_slice(&session.next().await?)?;
+    let parsed =
+        cli_services::support::json::parse::<AgentSessionResponse>("AgentSessionResponse", json);
+    match parsed.map_err(|error| anyhow!("{}", error.message))?.response {
+        Some(Response::Ended(ended)) => bail!("the session has ended: {:?}", ended.reason()),
+        response => Ok(response),
+    }
 }
 
 fn with(known: &Variables, more: Value) -> Variables {
@@ -72,7 +74,7 @@ impl Parties<'_> {
                 Ok(None) | Err(_) => bail!("the chat was not offered"),
             }
         };
-        let script = &self.page.company.script.desk;
+        let script = &self.page.company.script().desk;
         let known = variables(json!({
             "conversationId": id,
             "offerId": offer.offer_id,
@@ -88,7 +90,7 @@ impl Parties<'_> {
     /// Plays a whole chat, and returns the longest time that a message took.
     async fn play(&mut self, customer: &str) -> anyhow::Result<Duration> {
         let mut known = self.offer(customer).await?;
-        let script = &self.page.company.script.desk;
+        let script = &self.page.company.script().desk;
         known = self.page.perform(&script.accept_offer, known).await;
         known = self.page.perform(&script.open_chat, known).await;
         let id = known["conversationId"].as_str().unwrap_or_default().to_owned();
@@ -119,13 +121,11 @@ impl Parties<'_> {
 
 impl Bench {
     /// Measures a whole chat, the first look at a new customer's chat, and a return to that.
-    pub(super) async fn chat(&mut self, site: &Site, desk: &Desk) -> anyhow::Result<()> {
+    pub(super) async fn chat(&mut self, desk: &Desk) -> anyhow::Result<()> {
         let page = &*desk.page;
-        let script = &page.company.script.desk;
-        let failed = |failure: crate::soak::state::Failure| anyhow!("{}", failure.message);
+        let script = &page.company.script().desk;
         let mut session = page.stream(&script.session).await?;
-        let Some(Response::Welcome(welcome)) = next_response(&mut session).await.map_err(failed)?
-        else {
+        let Some(Response::Welcome(welcome)) = next_response(&mut session).await? else {
             bail!("the agent's session did not begin");
         };
         page.set("session", welcome.session.to_string().into());
@@ -137,14 +137,18 @@ impl Bench {
                     response.and_then(|response| sender.try_send(response).ok());
                 }
             };
-            tokio::join!(reading, polling.poll(&polling.company.script.desk.polls));
+            tokio::join!(reading, polling.poll(&polling.company.script().desk.polls));
         };
         let _holding = self.env.edge.spawn("agent session", holding).abort_on_drop();
         page.perform(&script.go_ready, Variables::new()).await;
         sleep(SETTLE).await;
 
-        let mut parties =
-            Parties { env: self.env.clone(), customer: client(&self.env, site)?, page, responses };
+        let mut parties = Parties {
+            env: self.env.clone(),
+            customer: client(&self.env, &self.office.sites[HOME])?,
+            page,
+            responses,
+        };
         let playing = async { Ok((parties.play("kim").await?, ())) };
         self.measure("whole_chat", SETTLE, Box::pin(playing)).await?;
         let known = parties.offer("lee").await?;

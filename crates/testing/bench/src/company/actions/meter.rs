@@ -11,9 +11,10 @@ use server::dev::{DevCluster, DevOptions, SITES, dev};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 use types::ids::CellId;
+use workload::env::dial_over;
+use workload::office::Site;
 
 use crate::company::cluster::routing_toml;
-use crate::company::page::Site;
 
 /// The round-trip time between the two sites at which agents work.
 pub const ROUND_TRIP: Duration = Duration::from_millis(ROUND_TRIP_MS);
@@ -83,9 +84,11 @@ impl Meter {
     pub fn site(&self, name: &str) -> anyhow::Result<Site> {
         let index = SITES.iter().position(|(site, _)| *site == name).context("unknown site")?;
         Ok(Site {
-            network: self.env.network.clone(),
-            address: self.dev.api_addresses().swap_remove(index),
-            admin_token: "dev".to_owned(),
+            name: name.to_owned(),
+            executor: self.env.edge.clone(),
+            dial: dial_over(self.env.network.clone()),
+            addresses: vec![self.dev.api_addresses().swap_remove(index)],
+            own_address: 0,
         })
     }
 
