@@ -7,7 +7,7 @@ mod delivered;
 mod explain;
 mod fan_in;
 mod identity;
-pub(crate) mod stream;
+pub(crate) mod session_stream;
 
 use cell::handlers::acts_as_self;
 use ports::requests::errors::internal;
@@ -19,8 +19,8 @@ use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
 use tonic::{Request, Status, Streaming};
 
+use self::session_stream::AgentStreamKind;
 use super::Edge;
-use super::agent::stream::AgentStreamKind;
 use super::stream::{self, Responses};
 use crate::grpc_web::inbound_stream;
 

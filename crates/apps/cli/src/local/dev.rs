@@ -55,7 +55,7 @@ async fn run(
         data: args.data.clone(),
         wan: args.wan,
         one_cell: args.one_cell,
-        routing_config: (!args.no_demo).then(::demo::routing_config),
+        routing_config: (!args.no_demo).then(demo::routing_config),
         drills_reset_clients: true,
         origins: args.origins.clone(),
         process: ProcessHandles { logs: Some(logs), settings: None },
@@ -86,7 +86,7 @@ async fn run(
         Some(Ok(is_new_demo)) => {
             let _seeding = is_new_demo.then(|| {
                 let export_dir = data_root(&args).join("export");
-                let seeding = ::demo::store_workforce(dev.api_addresses(), export_dir);
+                let seeding = demo::store_workforce(dev.api_addresses(), export_dir);
                 env.edge.spawn("demo-seed", seeding).abort_on_drop()
             });
             let endpoints = DevAddresses::from_cluster(&dev, shop_url);
@@ -100,9 +100,9 @@ async fn run(
 }
 
 /// Starts the demo's shop. A failure is only reported.
-async fn start_shop(args: &DevArgs, dev: &DevCluster, env: &Env) -> Option<::demo::Shop> {
+async fn start_shop(args: &DevArgs, dev: &DevCluster, env: &Env) -> Option<demo::Shop> {
     let address = dev.api_addresses().into_iter().next().filter(|_| !args.no_demo)?;
-    let started = ::demo::Shop::start(env, args.port, &address).await;
+    let started = demo::Shop::start(env, args.port, &address).await;
     started.inspect_err(|error| eprintln!("warning: cannot start the sample shop: {error}")).ok()
 }
 
@@ -119,7 +119,7 @@ async fn prepare(args: &DevArgs, dev: &DevCluster, shop_url: Option<&str>) -> bo
     let backup_dir = data_root(args).join("backups");
     dev.all_cells_running().await;
     match create_sample_users(dev).await {
-        Ok(admin) => !args.no_demo && ::demo::prepare(&admin, &backup_dir, shop_url).await,
+        Ok(admin) => !args.no_demo && demo::prepare(&admin, &backup_dir, shop_url).await,
         Err(error) => {
             eprintln!("warning: cannot create the sample users and data: {error}");
             false
@@ -144,7 +144,7 @@ async fn run_until_signal(
     signals: &mut ShutdownSignals,
 ) -> Result<Exit, CliError> {
     let demo = (!args.no_demo).then(|| {
-        let play = ::demo::play(dev.api_addresses(), env.random.fork());
+        let play = demo::play(dev.api_addresses(), env.random.fork());
         env.edge.spawn("demo", play).abort_on_drop()
     });
     let result = tokio::select! {

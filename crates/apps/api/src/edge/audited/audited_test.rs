@@ -8,7 +8,7 @@ use proto_api::v1::*;
 use tonic::metadata::MetadataMap;
 
 use super::super::Edge;
-use super::super::agent::stream::AgentStreamKind;
+use super::super::agent::session_stream::AgentStreamKind;
 use super::super::customer_stream::CustomerStreamKind;
 use super::super::fake::{FakeDeps, client, edge};
 use super::super::stream::{self, StreamKind as _};

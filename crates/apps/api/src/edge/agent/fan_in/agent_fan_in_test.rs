@@ -10,9 +10,9 @@ use proto_internal::raft::v1::RemoteWork;
 use tokio::time::timeout;
 use types::ids::CellId;
 
-use super::super::stream::AgentStreamKind;
 use super::*;
 use crate::edge::CellLocator;
+use crate::edge::agent::session_stream::AgentStreamKind;
 use crate::edge::fake::{Client, FakeDeps, LeaderEnds, client, edge_with_locator};
 use crate::edge::stream::{Responses, start};
 
