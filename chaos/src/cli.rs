@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use testkit::cluster::{LocalCluster, NodeLocation};
 use tokio::time::timeout;
 
-use crate::network::TestNetwork;
+use crate::testbed::network::TestNetwork;
 
 /// An operator's shell.
 #[derive(Clone)]

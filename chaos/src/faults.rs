@@ -4,6 +4,8 @@
 //! A node that was killed on purpose is distinguished from one that crashed. The `run` module
 //! schedules the faults.
 
+pub mod damage;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -11,10 +13,9 @@ use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::cluster::LocalCluster;
 
-use crate::damage;
-use crate::machine::Machine;
-use crate::network::TestNetwork;
 use crate::scenario::{FaultAction, NodeSelector, Scenario};
+use crate::testbed::machine::Machine;
+use crate::testbed::network::TestNetwork;
 
 /// Parts per million in one percent.
 const PERCENT_PPM: f64 = 10_000.0;

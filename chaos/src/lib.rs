@@ -1,9 +1,9 @@
 //! Chaos test harness: runs real server processes under real faults and checks what their clients
 //! observed.
 //!
-//! A run (`run`) starts its own cluster (`testkit`) in private network namespaces (`network`,
-//! `wan`) and generates customer and agent traffic (`load`). It injects the faults of a `scenario`
-//! on schedule (`faults`, `machine`, `damage`), reverts them, and reads every conversation back
+//! A run (`run`) starts its own cluster (`testkit`) in private network namespaces (`testbed`)
+//! and generates customer and agent traffic (`load`). It injects the faults of a `scenario`
+//! on schedule (`faults`), reverts them, and reads every conversation back
 //! from every node. The checker in `sim` then validates the call history, `metrics` measures it,
 //! and `report` compares the results with the scenario's limits. No process, mount or namespace
 //! outlives the run.
@@ -20,27 +20,17 @@
 pub mod backlog;
 pub mod channels;
 mod cli;
-pub mod client_runtime;
-pub mod damage;
-pub mod disk;
 pub mod faults;
 pub mod half_broken;
 mod initial_data;
 pub mod load;
-pub mod machine;
 pub mod metrics;
-#[cfg(test)]
-mod metrics_test;
 pub mod monitor;
-pub mod network;
 pub mod plot;
 pub mod report;
 pub mod run;
 pub mod scenario;
-#[cfg(test)]
-mod scenario_test;
-pub mod shim;
 mod stored;
+pub mod testbed;
 pub mod voice;
-pub mod wan;
 pub mod week;

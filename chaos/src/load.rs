@@ -26,8 +26,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, interval, timeout_at};
 use workload::admin::Admin;
 
-use crate::client_runtime::ClientRuntime;
 use crate::scenario::{FaultAction, Scenario};
+use crate::testbed::client_runtime::ClientRuntime;
 use anonymous_flood::AnonymousFlood;
 pub use anonymous_flood::FloodTotals;
 use script::Scripts;

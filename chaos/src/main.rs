@@ -11,7 +11,8 @@ use anyhow::{Context as _, bail};
 use chaos::report::ScenarioReport;
 use chaos::run::{Options, RunOutput, check_binary, run};
 use chaos::scenario::{self, Prerequisite, Scenario};
-use chaos::{load, machine, plot, wan, week};
+use chaos::testbed::{machine, wan};
+use chaos::{load, plot, week};
 use clap::{Args, Parser, Subcommand};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -255,8 +256,8 @@ fn missing_prerequisite(
         Prerequisite::Namespaces => {
             no_wan_reason.map(|why| format!("requires network namespaces: {why}"))
         }
-        Prerequisite::Mount => chaos::disk::missing_prerequisite(),
-        Prerequisite::Compiler => chaos::shim::missing_prerequisite(),
+        Prerequisite::Mount => chaos::testbed::disk::missing_prerequisite(),
+        Prerequisite::Compiler => chaos::testbed::shim::missing_prerequisite(),
         Prerequisite::Parties => chaos::week::missing_prerequisite(),
         Prerequisite::OldBinary => {
             let is_missing = options.old_antiphon.is_none();

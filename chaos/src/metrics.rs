@@ -4,6 +4,8 @@
 //! compares them with the scenario's limits, and the checker in `sim` validates the history itself.
 
 mod cluster;
+#[cfg(test)]
+mod metrics_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -4,6 +4,8 @@
 //! anything is started. Scenarios are executed by `run` and `faults`.
 
 mod fault;
+#[cfg(test)]
+mod scenario_test;
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};

@@ -39,11 +39,11 @@ use self::parties::{Browser, GrpcClient, PUBLIC_ADDRESS, PublicName};
 use self::plan::{Day, Event};
 pub use self::verdict::WeekMetrics;
 use crate::faults::FaultInjector;
-use crate::machine;
-use crate::network::TestNetwork;
 use crate::report::ScenarioReport;
 use crate::run::Options;
 use crate::scenario::{self, Scenario};
+use crate::testbed::machine;
+use crate::testbed::network::TestNetwork;
 
 /// The longest time that a run may take.
 const DURATION_MAX: Duration = Duration::from_secs(30 * 60);

@@ -8,7 +8,7 @@ use workload::admin::run_all;
 
 use super::ScenarioRun;
 use super::health::RECEIVED_BYTES;
-use crate::damage;
+use crate::faults::damage;
 use crate::initial_data::MIB;
 use crate::scenario::DataFile;
 

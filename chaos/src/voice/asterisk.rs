@@ -11,7 +11,7 @@ use testkit::cluster::{NodeLocation, free_port};
 use tokio::process::Child;
 use workload::admin::{Admin, items, settle};
 
-use crate::network::TestNetwork;
+use crate::testbed::network::TestNetwork;
 
 const SCRIPT: &str = include_str!("../../../tests/interop/voice/asterisk.sh");
 

@@ -21,8 +21,8 @@ use workload::office::Office;
 
 use super::history::order_number;
 use super::parties::{MailSystem, PUBLIC_ADDRESS, PublicName};
-use crate::network::TestNetwork;
 use crate::scenario::Week;
+use crate::testbed::network::TestNetwork;
 
 /// The number of users who sign in at the same time. Each sign-in computes a password hash.
 const SIGN_INS_MAX: usize = 4;

@@ -12,9 +12,9 @@ use super::parties::PublicName;
 use super::plan::Fault;
 use crate::faults::{FaultInjector, Roles};
 use crate::monitor::ClusterMonitor;
-use crate::network::TestNetwork;
 use crate::scenario::{FaultAction, NodeSelector};
-use crate::wan::Link;
+use crate::testbed::network::TestNetwork;
+use crate::testbed::wan::Link;
 
 /// What a slow site adds to each packet to or from another site's node, and to each write to its disk.
 const SLOW_DELAY_US: u64 = 100_000;

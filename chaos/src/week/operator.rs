@@ -16,7 +16,7 @@ use workload::office::Office;
 use workload::print_event;
 
 use crate::cli::Cli;
-use crate::network::TestNetwork;
+use crate::testbed::network::TestNetwork;
 
 /// The time that a command may take, with all of its repetitions.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use workload::admin::PATIENCE;
 use workload::mail::{ADDRESS, Delivered, Mail, PostOffice};
 
-use crate::network::TestNetwork;
+use crate::testbed::network::TestNetwork;
 
 const SERVERS: &str = include_str!("../../../../tests/interop/email/servers.sh");
 /// The first of the ports that `servers.sh` lists.

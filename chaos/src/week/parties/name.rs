@@ -23,8 +23,8 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, interval};
 use workload::admin::Admin;
 
-use crate::network::TestNetwork;
 use crate::scenario::Scenario;
+use crate::testbed::network::TestNetwork;
 
 /// The public name with the API port.
 pub(crate) const PUBLIC_ADDRESS: &str = "support.example.com:7400";

@@ -22,9 +22,9 @@ use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::args::BenchArchiveArgs;
-use crate::load::{self, ConversationStub};
-use crate::setup::{self, BenchLimits};
-use crate::usage;
+use crate::harness::load::{self, ConversationStub};
+use crate::harness::setup::{self, BenchLimits};
+use crate::harness::usage;
 
 /// Number of conversations in progress at the same time.
 const CONCURRENCY: usize = 192;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use cli_services::support::OutputFormat;
 
-use crate::closed_loop::TEXT_BYTES;
+use crate::harness::closed_loop::TEXT_BYTES;
 
 /// Run Antiphon's benchmarks on this machine.
 #[derive(Debug, Parser)]

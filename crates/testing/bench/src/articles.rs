@@ -11,7 +11,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::args::BenchArticlesArgs;
-use crate::{format_latency, usage};
+use crate::format_latency;
+use crate::harness::usage;
 
 const SEARCHES: usize = 2_000;
 const VOCABULARY: f64 = 30_000.0;

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::archive::{self, ArchiveLoad, ClosedConversation};
 use crate::args::BenchBackupArgs;
-use crate::setup::{self, BenchLimits};
+use crate::harness::setup::{self, BenchLimits};
 
 /// Number of open conversations that receive the measured messages.
 const WRITERS: usize = 200;

@@ -31,11 +31,12 @@ use workload::office::{Habits, Log, Office};
 use workload::supervisor;
 
 use crate::args::BenchCompanyArgs;
-use crate::closed_loop::TEXT_BYTES;
+use crate::format_latency;
+use crate::harness::closed_loop::TEXT_BYTES;
+use crate::harness::{setup, usage};
 use crate::history::data;
 use crate::soak::chats::{self, Minute, minute_line, round};
 use crate::soak::routing_config;
-use crate::{format_latency, setup, usage};
 
 /// The time between two messages of a chat, in seconds.
 const MESSAGE_INTERVAL_S: u32 = 20;

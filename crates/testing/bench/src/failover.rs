@@ -14,8 +14,8 @@ use serde::Serialize;
 use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, timeout};
 
-use crate::load;
-use crate::setup::{self, BenchLimits};
+use crate::harness::load;
+use crate::harness::setup::{self, BenchLimits};
 
 /// Timeout for all streams to connect or reconnect.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);

@@ -29,8 +29,8 @@ use self::calls::Caller;
 use self::data::Texts;
 use self::loader::Loaded;
 use crate::args::BenchHistoryArgs;
-use crate::setup::{self, BenchDir};
-use crate::usage;
+use crate::harness::setup::{self, BenchDir};
+use crate::harness::usage;
 
 /// The routing configuration, which has the account [`data::ACCOUNT`].
 const ROUTING_CONFIG: &str = include_str!("../../../../deploy/routing-minimal.toml");

@@ -16,7 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::BenchIdleArgs;
-use crate::usage;
+use crate::harness::usage;
 
 /// Warm-up time after the process is ready, during which caches fill and periodic tasks complete
 /// their first runs.

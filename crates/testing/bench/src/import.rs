@@ -17,7 +17,7 @@ use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::Instant;
 
 use crate::args::BenchImportArgs;
-use crate::{setup, usage};
+use crate::harness::{setup, usage};
 
 const ROUTING_CONFIG: &str = include_str!("../../../../deploy/routing-minimal.toml");
 const ACCOUNT: &str = "website";

@@ -21,23 +21,20 @@ mod args;
 mod articles;
 mod backup;
 mod balance;
-mod closed_loop;
 mod company;
 mod failover;
+mod harness;
 mod history;
 mod idle;
 mod import;
-mod load;
 mod messages;
 mod overload;
 mod plot;
 mod reports;
 mod scale;
 mod schedule;
-mod setup;
 mod soak;
 mod streams;
-mod usage;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -49,6 +46,7 @@ use platform::Executor;
 use serde::Serialize;
 
 use crate::args::{BenchCommand, Cli};
+use crate::harness::setup;
 
 /// The allocator that the server uses. It also reduces the load generator's CPU usage.
 #[global_allocator]

@@ -21,10 +21,10 @@ use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, sleep};
 
 use crate::args::BenchMessagesArgs;
-use crate::closed_loop::{ClosedLoop, WindowLatencies};
-use crate::load::{self, OpenedConversation, ReaderTasks};
-use crate::setup::{self, BenchLimits};
-use crate::usage;
+use crate::harness::closed_loop::{ClosedLoop, WindowLatencies};
+use crate::harness::load::{self, OpenedConversation, ReaderTasks};
+use crate::harness::setup::{self, BenchLimits};
+use crate::harness::usage;
 
 /// How long the load runs before measurement starts.
 pub const WARM_UP: Duration = Duration::from_secs(2);

@@ -24,11 +24,12 @@ use tokio::time::{Instant, interval, sleep, sleep_until};
 use tonic::{Code, Streaming};
 
 use crate::args::BenchOverloadArgs;
-use crate::closed_loop::TEXT_BYTES;
-use crate::load::{self, ConversationStub, OpenedConversation};
+use crate::format_latency;
+use crate::harness::closed_loop::TEXT_BYTES;
+use crate::harness::load::{self, ConversationStub, OpenedConversation};
+use crate::harness::setup::{self, BenchLimits};
+use crate::harness::usage;
 use crate::messages::WARM_UP;
-use crate::setup::{self, BenchLimits};
-use crate::{format_latency, usage};
 
 /// Number of messages in flight while the peak rate is measured.
 const PEAK_IN_FLIGHT: usize = 1_024;

@@ -22,10 +22,11 @@ use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::BenchScaleArgs;
-use crate::load::{self, ConversationStub, OpenedConversation};
+use crate::format_latency;
+use crate::harness::load::{self, ConversationStub, OpenedConversation};
+use crate::harness::setup::{self, BenchLimits};
+use crate::harness::usage;
 use crate::messages::{MessageStats, MessagesBench};
-use crate::setup::{self, BenchLimits};
-use crate::{format_latency, usage};
 
 /// The numbers of open conversations to measure at, before the requested number.
 const STEPS: [usize; 3] = [10_000, 100_000, 300_000];

@@ -31,7 +31,8 @@ use workload::office::Habits;
 use self::chats::{Measured, Minute, minute_line, round};
 use self::side_load::{Services, SideLoad};
 use crate::args::BenchSoakArgs;
-use crate::{format_latency, setup};
+use crate::format_latency;
+use crate::harness::setup;
 
 /// The time between two clients that connect during the setup.
 const ARRIVAL_INTERVAL: Duration = Duration::from_millis(1);

@@ -21,11 +21,11 @@ use testkit::cluster::{LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::BenchStreamsArgs;
-use crate::closed_loop::{ClosedLoop, DRAIN_TIMEOUT, TEXT_BYTES};
 use crate::failover::{self, FailoverStats};
-use crate::load::{self, AttachedStream, OpenedConversation, ReaderTasks};
-use crate::setup::{self, BenchLimits};
-use crate::usage;
+use crate::harness::closed_loop::{ClosedLoop, DRAIN_TIMEOUT, TEXT_BYTES};
+use crate::harness::load::{self, AttachedStream, OpenedConversation, ReaderTasks};
+use crate::harness::setup::{self, BenchLimits};
+use crate::harness::usage;
 
 /// Number of conversations used by the background writers, which run in every scenario.
 const WRITERS: usize = 4_000;

@@ -19,8 +19,8 @@ use workload::mail::MAILBOX;
 
 use super::wan::Wan;
 use crate::args::BenchCompanyArgs;
+use crate::harness::setup::{self, BenchDir};
 use crate::history::{self, data};
-use crate::setup::{self, BenchDir};
 use crate::soak::{chats, routing_config};
 
 /// The initial routing configuration's file, which also marks a directory of this benchmark.

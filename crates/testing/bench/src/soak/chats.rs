@@ -23,8 +23,9 @@ use workload::ledger::{ChatCounts, Ledger};
 use workload::office::{Activity, Habits, Log, Office, Site};
 
 use super::routing_config;
-use crate::load::STREAMS_PER_CONNECTION;
-use crate::{format_latency, usage};
+use crate::format_latency;
+use crate::harness::load::STREAMS_PER_CONNECTION;
+use crate::harness::usage;
 
 /// A page waits long for a call, and repeats only a change. Every failed attempt is counted.
 pub const TIMING: Timing = Timing { attempt: Duration::from_secs(30), patience: Duration::ZERO };

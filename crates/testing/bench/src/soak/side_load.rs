@@ -26,7 +26,7 @@ use tokio::time::{interval, sleep};
 use workload::office::Office;
 
 use super::routing_config;
-use crate::{load, setup};
+use crate::harness::{load, setup};
 
 /// The number of wallboards. Half of them poll every second, and half stream statistics.
 pub const WALLBOARDS: usize = 10;

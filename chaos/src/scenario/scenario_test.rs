@@ -1,6 +1,6 @@
 //! Tests of scenario parsing and of the built-in scenarios.
 
-use crate::scenario::*;
+use super::*;
 
 #[test]
 fn built_in_scenarios_are_valid_and_cover_every_row() {

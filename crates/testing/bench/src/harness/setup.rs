@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use client::{Client, Options, api};
 use testkit::cluster::{ClusterSetup, LocalCluster, SITES};
 
-use crate::usage;
+use crate::harness::usage;
 
 /// Selects the limits that the routing configuration enforces during a benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Endpoint, Uri};
 
-use crate::closed_loop::ClosedLoop;
+use crate::harness::closed_loop::ClosedLoop;
 
 /// Streams per connection. The server allows up to 256.
 pub const STREAMS_PER_CONNECTION: usize = 100;

@@ -10,10 +10,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use anyhow::Context as _;
 use testkit::cluster::NodeLocation;
 
-use crate::client_runtime::ClientRuntime;
-use crate::machine::Machine;
 use crate::scenario::Scenario;
-use crate::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
+use crate::testbed::client_runtime::ClientRuntime;
+use crate::testbed::machine::Machine;
+use crate::testbed::wan::{EndpointId, Link, Namespace, PacketCounts, Switch};
 
 /// The last byte of the IP address that the simulated clients use in each site's subnet.
 const CLIENTS_HOST: u8 = 200;

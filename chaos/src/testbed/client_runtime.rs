@@ -15,7 +15,7 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use workload::env::{client_deps, client_env};
 
-use crate::wan;
+use crate::testbed::wan;
 
 /// A dedicated thread with its own Tokio runtime.
 pub struct ClientRuntime {

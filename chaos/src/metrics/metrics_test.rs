@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use sim::checker::history::{Call, Outcome};
 
-use super::metrics::{
+use crate::metrics::{
     CustomerHistories, DrainOutcome, Durability, READER, RecoveryScope, Round, RunTimeline,
     abandon_timeout_error_percent, calls_failed_percent, continued_after_sync_failure,
     count_drains, double_owners, durability, leaders_changed, minority_accepted, opens_in_doubt,
     reads_failed, sends_in_doubt, stale_epoch_accepted, unaffected_p99_ratio,
 };
-use super::monitor::{CommitSample, LeaderObservation};
+use crate::monitor::{CommitSample, LeaderObservation};
 
 const MS_NS: u64 = 1_000_000;
 const MS_US: u64 = 1_000;

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::disk::{Disk, MOUNT_PREFIX, unmount};
 use crate::scenario::{Prerequisite, Scenario};
-use crate::shim::{Shim, ShimControl};
+use crate::testbed::disk::{Disk, MOUNT_PREFIX, unmount};
+use crate::testbed::shim::{Shim, ShimControl};
 
 /// The clock, sync and disk fault controls of one node.
 #[derive(Default)]
