@@ -54,7 +54,7 @@ impl Job for Pruner {
     async fn run(
         &self,
         cell: u32,
-        _due: &Stored<DeletionHorizon>,
+        due: &Stored<DeletionHorizon>,
         writes: &mut Transaction,
     ) -> Result<Next<DeletionHorizon>, Refusal> {
         let now_ms = self.0.now_ms();
