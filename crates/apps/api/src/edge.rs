@@ -2,7 +2,7 @@
 //! leader.
 //!
 //! The edge keeps no conversation state. A request that the edge itself rejects was not applied.
-//! `ports::LeaderClient` finds the leader, and the handlers are in `cell-handlers`.
+//! `ports::LeaderClient` finds the leader, and the handlers are in `cell::handlers`.
 
 mod agent;
 mod audited;
@@ -10,6 +10,10 @@ pub(crate) mod calls;
 mod cluster;
 mod customer;
 mod customer_stream;
+#[cfg(test)]
+mod edge_test;
+#[cfg(test)]
+pub(crate) mod fake;
 mod inbound;
 pub mod merge_pages;
 mod page_tokens;
@@ -158,8 +162,3 @@ impl Edge {
         &self.0.streams
     }
 }
-
-#[cfg(test)]
-mod edge_test;
-#[cfg(test)]
-pub(crate) mod fake;

@@ -14,6 +14,8 @@ pub(crate) mod open_access;
 mod proxies;
 pub(crate) mod reflection;
 mod rpcs;
+#[cfg(test)]
+mod server_test;
 
 use std::sync::Arc;
 
@@ -88,6 +90,3 @@ pub fn with_client_network(routes: axum::Router, trusted_proxies: Vec<IpNet>) ->
         request
     }))
 }
-
-#[cfg(test)]
-mod server_test;

@@ -1,4 +1,4 @@
-//! The `antiphon` commands that only call APIs, mostly those of the service crates.
+//! The `antiphon` commands that only call APIs, mostly those of the services.
 //!
 //! A command belongs here only if operators script it, or if it reads or writes files. `antiphon api`
 //! and `antiphon settings` cover the rest of the API.

@@ -1,9 +1,9 @@
 //! The `antiphon` binary: the server and its command-line tools.
 //!
 //! Data goes to stdout, and progress and diagnostics go to stderr. Exit codes are defined in
-//! `cli_services::support::error`. `args` defines the command tree, and each command has its own module, here or
-//! in `cli_services`. The commands in `local` run or inspect a node on this machine. Most others are
-//! API clients.
+//! `cli_services::support::error`. `args` defines the command tree, and each command has its own
+//! module, here or in `cli_services`. The commands in `local` run or inspect a node on this machine,
+//! and those in `cluster` inspect and change a running cluster. Most are API clients.
 
 #[macro_use]
 extern crate cli_services;

@@ -9,6 +9,8 @@
 //! `customer` and `agent` play the dialogues in `sample`, and `supervisor` follows up on their bad
 //! ratings. `shop` is the company's own system, which the sample procedures call. `surge` calls agents
 //! in when a newcomer starts a surge.
+//!
+//! `scripted` has the customers and agents that `antiphon replay`, benchmarks and fault tests use too.
 
 #[macro_use]
 extern crate cli_services;

@@ -1,6 +1,6 @@
 //! Scripted customers and agents, for the demo, `antiphon replay`, benchmarks and fault tests.
 //!
-//! This crate reads the streams and tracks what each party has received. Its users decide what is
+//! This module reads the streams and tracks what each party has received. Its users decide what is
 //! said and when, and record the results.
 //!
 //! A customer's script is a function that drives a [`ScriptedCustomer`]. An agent handles several

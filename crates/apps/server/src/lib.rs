@@ -10,7 +10,8 @@
 //!
 //! The binary, the `dev` cluster, the tests and the simulator all use the same `run` function. A
 //! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
-//! The components are in the crates under `crates/node`, and the client API is in `api`.
+//! The components are in `cluster` and `cell`, and the client API is in `api`. `services` registers the
+//! services, and `offline` works on backups and data directories from outside a node.
 
 mod backups;
 mod builder;

@@ -3,14 +3,14 @@
 //!
 //! Each key is declared once, in `sections.rs`. The structs, the defaults, the range checks, the
 //! environment variables, the JSON Schema, the commented default file and the reference page all
-//! derive from that declaration. After changing it, run this crate's tests with `UPDATE_DOCS=1`.
+//! derive from that declaration. After changing it, run `UPDATE_DOCS=1 cargo test -p platform config`.
 //!
 //! [`LayeredConfig`] merges a file, environment variables and flags, and records the origin of each
-//! value. [`LiveConfig`] reloads them in a running node. This crate does no I/O: the `cli` crate
+//! value. [`LiveConfig`] reloads them in a running node. This module does no I/O: the `cli` crate
 //! reads the sources. The routing configuration is separate and is parsed by `codec`.
 //!
 //! ```
-//! use config::{ConfigSources, LayeredConfig};
+//! use platform::config::{ConfigSources, LayeredConfig};
 //!
 //! let sources = ConfigSources {
 //!     env: vec![("ANTIPHON_SITE_NAME".to_owned(), "fra".to_owned())],
@@ -23,6 +23,8 @@
 
 mod address;
 mod check;
+#[cfg(test)]
+mod config_test;
 pub mod keys;
 mod layers;
 mod live;
@@ -32,9 +34,6 @@ mod schema;
 mod sections;
 mod security;
 mod service_links;
-
-#[cfg(test)]
-mod config_test;
 
 use std::net::{AddrParseError, SocketAddr};
 

@@ -1,29 +1,31 @@
-//! A node's interface to the platform: clock, randomness, tasks, network and disk.
+//! A node's interface to the world outside its process.
 //!
-//! A node reaches the outside world only through an [`Env`], so the same code runs in production,
-//! in tests and in the simulation. The `real` module provides the production implementations, and
-//! `memory` provides deterministic in-memory ones.
+//! A node reaches that world only through an [`Env`], so the same code runs in production, in tests
+//! and in the simulation. `real` has the production implementations, and `memory` has deterministic ones.
 //!
-//! The crate also contains small utilities that the other crates share, such as bounded mailboxes,
-//! throttles and tracing. Protocols and file formats are in `grpc`, `raft` and
-//! `storage`.
+//! - The environment: `clock`, `random`, `tasks`, `network` and `disk`.
+//! - What an operator sets and sees: `config`, `telemetry` and `trace`.
+//! - Connections to other systems: `outbound`.
+//! - The cluster key, and the keys derived from it: `keyring`.
+//! - The process's resources: `memory_budget` and `usage`.
+//!
+//! Protocols and file formats are in `grpc`, `raft` and `storage`.
 
 pub mod clock;
 pub mod config;
 pub mod disk;
 pub mod keyring;
+pub mod memory;
 mod memory_budget;
 mod network;
 mod opaque;
 pub mod outbound;
 mod random;
+pub mod real;
 pub mod tasks;
 pub mod telemetry;
 pub mod trace;
 mod usage;
-
-pub mod memory;
-pub mod real;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@
 //! these connections.
 //!
 //! Every connection is opened by an [`address_guard::Guard`], which also decides whether it uses the
-//! [`proxy`]. Nodes reach each other without this crate, and therefore never through the proxy.
+//! [`proxy`]. Nodes reach each other without this module, and therefore never through the proxy.
 //! [`phone`] judges the numbers that are dialed or texted.
 
 pub mod address_guard;

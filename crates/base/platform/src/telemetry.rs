@@ -5,7 +5,7 @@
 //! - [`traces`] exports spans to an OpenTelemetry collector.
 //! - [`http_admin`] serves the metrics page and the health checks.
 //!
-//! Invariant: nothing that this crate emits contains text written by customers or agents.
+//! Invariant: nothing that this module emits contains text written by customers or agents.
 
 pub mod http_admin;
 pub mod log;

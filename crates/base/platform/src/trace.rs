@@ -2,7 +2,7 @@
 //!
 //! An untraced request costs one header lookup, plus one random number where a trace could start.
 //! Spans are OpenTelemetry spans, created through the node's [`Tracer`] and timed by the node's
-//! clock. The `telemetry` crate supplies the SDK that records and exports them.
+//! clock. `crate::telemetry` supplies the SDK that records and exports them.
 //!
 //! They are not `tracing` spans, which cannot be backdated and would share one exporter among all
 //! the nodes of a process. Log events are therefore never attached to a span.

@@ -11,10 +11,9 @@
 mod authority;
 mod handshake;
 mod network;
-mod trust;
-
 #[cfg(test)]
 mod tls_test;
+mod trust;
 
 pub use authority::{Authority, Fingerprint, NodeKey, NodeName, acme_challenge, validity_ms};
 pub use handshake::{GuestTls, MemberTls, OTHER_CLUSTER};

@@ -11,11 +11,10 @@
 //! - `site in ["fra", "iad"]` tests whether a value is in a list.
 //! - `tags has "refunds"` and `"refunds" in tags` test whether a set contains a string.
 
-mod parse;
-mod tokens;
-
 #[cfg(test)]
 mod expression_test;
+mod parse;
+mod tokens;
 
 use std::fmt;
 use std::ops::Range;

@@ -1,6 +1,4 @@
 //! Units of time in milliseconds, the unit of timestamps and durations throughout the workspace.
-//!
-//! This crate has no dependencies, so that the deterministic crates can use it.
 
 /// One minute, in milliseconds.
 pub const MINUTE_MS: u64 = 60_000;

@@ -1,9 +1,14 @@
 //! The request handlers that run on a cell's leader.
 //!
+//! Requests come from `api` by way of `cluster::forward`. [`LeaderHandler`] receives them, [`convert`]
+//! turns them into ACD commands or reads, and the ACD makes the decisions.
+//!
+//! - `intake` admits a new conversation, and chooses its queue.
+//! - `customers`, `staff` and `services` serve each kind of caller.
+//! - `cross_cell` serves the other cells.
+//!
 //! A response is sent only after its effect is committed. The actions of one stream are proposed in
-//! the order in which they arrive. Requests come from the `api` crate by way of `forward`.
-//! [`LeaderHandler`] receives them, [`convert`] turns them into ACD commands or reads, and the ACD
-//! makes the decisions.
+//! the order in which they arrive.
 
 mod actions;
 mod archive;
@@ -14,9 +19,17 @@ pub mod convert;
 mod cross_cell;
 mod customers;
 mod intake;
+#[cfg(test)]
+mod leader_test;
+#[cfg(test)]
+mod search_test;
 mod services;
 mod staff;
 mod stream_driver;
+#[cfg(test)]
+mod test_cell;
+#[cfg(test)]
+mod test_clients;
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
@@ -244,12 +257,3 @@ impl LeaderClient for LeaderHandler {
         }
     }
 }
-
-#[cfg(test)]
-mod leader_test;
-#[cfg(test)]
-mod search_test;
-#[cfg(test)]
-mod test_cell;
-#[cfg(test)]
-mod test_clients;

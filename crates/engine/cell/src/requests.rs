@@ -1,6 +1,6 @@
 //! The parts of request handling that need the state machines or their encoding.
 //!
-//! They are separate from `requests`, so that a change to the engine does not rebuild the services.
+//! They are separate from `ports::requests`, so that a change to the engine does not rebuild the services.
 
 pub mod config_diff;
 pub mod record_calls;

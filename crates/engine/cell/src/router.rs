@@ -7,7 +7,7 @@
 //! - `intake_rules` matches a customer's first message against the intake rules.
 //!
 //! The router is level-triggered and runs only on the cell's leader, so any lost message is sent
-//! again. `acd::cross_cell` defines the remote agent protocol, and the `forward` crate carries the
+//! again. `acd::cross_cell` defines the remote agent protocol, and `cluster::forward` carries the
 //! messages.
 
 mod ewt;
@@ -21,17 +21,16 @@ mod pacing;
 mod peers;
 mod placement;
 mod plans;
+#[cfg(test)]
+mod plans_test;
 mod ranking;
 mod reconcile;
 pub mod reports;
+#[cfg(test)]
+mod residency_test;
 mod run;
 mod shifts;
 pub mod step;
-
-#[cfg(test)]
-mod plans_test;
-#[cfg(test)]
-mod residency_test;
 #[cfg(test)]
 mod step_test;
 #[cfg(test)]

@@ -15,7 +15,7 @@
 //! and redacted text.
 //!
 //! Files and indexes are in the `storage` crate. The `acd` crate decides when a conversation is
-//! sealed, and the `actors` crate proposes evictions.
+//! sealed, and `cell::actors` proposes evictions.
 
 mod anti_entropy;
 mod eviction;

@@ -4,8 +4,8 @@
 //! rejoins under a new ID after the node's data was corrupted. [`recover`] works offline, and
 //! rebuilds a cluster that has permanently lost its quorum. [`NodeError`] describes why a node
 //! cannot start. [`restore`] builds a new cluster from a backup, and [`secret`] lets nodes join
-//! without a token of their own.
-//! [`certificates`], [`token`] and [`NodeKeys`] manage the keys that make a node a member.
+//! without a token of their own. [`certificates`], [`token`] and [`NodeKeys`] manage the keys that
+//! make a node a member.
 //!
 //! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
 //! configuration even if it restarts partway through; `crate::control_plane::reconcile` proposes the

@@ -5,7 +5,7 @@
 //! layout one step at a time, and [`sites`], which tracks site health from [`observations`]. Every
 //! node runs the tasks in [`watcher`].
 //!
-//! The rules are in the `topology` crate, and the local replica is in `control-state`.
+//! The rules are in the `topology` crate, and the local replica is in `crate::control_state`.
 
 mod bootstrap_spec;
 mod convert;
@@ -22,12 +22,11 @@ mod record_calls;
 mod removed_queues;
 pub mod sites;
 mod step;
-pub mod watcher;
-
 #[cfg(test)]
 mod step_test;
 #[cfg(any(test, debug_assertions))]
 pub mod testing;
+pub mod watcher;
 
 pub use bootstrap_spec::BootstrapSpec;
 pub use convert::node_view;

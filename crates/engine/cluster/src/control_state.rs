@@ -3,7 +3,7 @@
 //! [`ControlMachine`] adapts the state machine in the `topology` crate to Raft. After each batch of
 //! entries it publishes the new state, which the rest of the node reads through a
 //! [`ControlStateWatch`]. Only the control leader changes the state; its request handlers and tasks
-//! are in the `control-plane` crate.
+//! are in `crate::control_plane`.
 
 mod clock;
 mod machine;

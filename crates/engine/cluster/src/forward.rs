@@ -4,39 +4,38 @@
 //! A call is retried only if it was definitely not executed and its deadline has not passed. A node
 //! that receives a forwarded call does not forward it to another leader.
 //!
-//! The `route` module tracks leaders. The `link` module keeps a `connection` to each peer, through a
-//! third node if the direct link is down, and `conn` multiplexes it, with `flow_control` for each
+//! The `route` module tracks leaders. The `link` module keeps a `connection` to each peer, through
+//! a third node if the direct link is down, and `conn` multiplexes it, with `flow_control` for each
 //! stream. The `serve` and `session` modules are the receiving side. The leader handlers in
-//! `cell-handlers` and `control-plane` execute the calls. The `discovery` module finds peers whose
-//! addresses have changed.
+//! `cell::handlers` and `crate::control_plane` execute the calls. The `discovery` module finds
+//! peers whose addresses have changed.
 
+#[cfg(test)]
+mod backpressure_test;
 mod conn;
 pub mod connected_edges;
 mod connection;
 pub mod discovery;
+#[cfg(test)]
+mod disk_test;
+#[cfg(test)]
+mod failover_test;
 mod flow_control;
 mod forwarded;
+#[cfg(test)]
+mod forwarder_test;
 mod heartbeat;
 pub mod link;
+#[cfg(test)]
+mod members_test;
 mod node_rpc;
 mod relay;
 pub mod route;
 pub mod serve;
 mod session;
-mod stream_events;
-
-#[cfg(test)]
-mod backpressure_test;
-#[cfg(test)]
-mod disk_test;
-#[cfg(test)]
-mod failover_test;
-#[cfg(test)]
-mod forwarder_test;
-#[cfg(test)]
-mod members_test;
 #[cfg(test)]
 mod splice_test;
+mod stream_events;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //!
 //! A request can be sent to any node and is forwarded to the node that it names. Requests are safe
 //! to repeat. No response contains message text or secrets. The gRPC services are in the `api`
-//! crate, log filtering is in `log`, and the active configuration is in `config`.
+//! crate, log filtering is in `platform::telemetry`, and the configuration in `platform::config`.
 //!
 //! For site failure drills, [`isolation`] cuts the node off from the network and [`drill`] decides
 //! when to reconnect it.

@@ -6,7 +6,7 @@
 //!
 //! [`probes::readiness`] decides whether the node should receive client traffic, [`metrics`] collects its
 //! metrics, and [`cluster`] provides the endpoints and real-time statistics that clients see. The
-//! operations that involve every replica of a cell, `verify_cell` and [`commands::skip`], are here too.
+//! operator's [`commands`] that need an answer from every node are here too.
 
 mod aggregator;
 pub mod cluster;
@@ -27,7 +27,6 @@ mod replica_reports;
 mod residency;
 mod rtt;
 mod stalls;
-
 #[cfg(test)]
 mod status_test;
 

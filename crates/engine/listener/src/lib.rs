@@ -10,7 +10,7 @@
 //! idle connection, or one of a network with many unauthenticated ones, makes room for a new one
 //! (`eviction`).
 //!
-//! The services are defined in the `api`, `raft` and `forward` crates.
+//! The services are defined in `api`, `raft` and `cluster::forward`.
 
 mod api_tls;
 mod client_address;
@@ -18,11 +18,10 @@ pub mod connect_error;
 mod descriptors;
 mod eviction;
 mod health;
-mod preface;
-mod silence;
-
 #[cfg(test)]
 mod listener_test;
+mod preface;
+mod silence;
 
 use std::convert::Infallible;
 use std::future::Future;

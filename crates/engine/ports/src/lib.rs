@@ -1,13 +1,16 @@
-//! Traits that separate application logic from consensus, storage and networking.
+//! Traits that separate application logic from consensus, storage and networking, and the rules that
+//! all requests share.
 //!
-//! The actors, the router and the API depend only on these traits, never on Raft, a log or a
-//! socket. The `raft` crate and the node's own crates provide the implementations.
+//! `cell`, `api` and the services depend only on these traits, never on Raft, a log or a socket.
+//! `raft` and `cluster` implement them.
 //!
 //! - `StateMachine` applies committed entries, and `Group` proposes them.
 //! - `LeaderClient` forwards client calls and streams to a group's leader.
 //! - `Scope` says how a request reads: with a quorum, from replicas, or as a leader.
 //! - `Archive` reads archived conversations, and `IntakeHook` calls an external routing service.
 //! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
+//!
+//! [`requests`] has the method table, validation, limits and errors.
 
 mod archive;
 mod causes;

@@ -1,5 +1,5 @@
 //! The interface to the replicated record stores. Services use it through the typed client in
-//! `kit`, and the `cells` crate implements it.
+//! `kit`, and `cluster::cells` implements it.
 
 use std::sync::Arc;
 

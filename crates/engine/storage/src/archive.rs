@@ -2,8 +2,8 @@
 //!
 //! When `append` succeeds, its records are durable and have been read back and compared. A record
 //! is served only if it matches the hash that it was archived with. The index is derived data, so
-//! no index failure can lose a record. This module treats record content as opaque; the `archive`
-//! crate decides when to archive, fetch and prune, and makes replicas agree.
+//! no index failure can lose a record. This module treats record content as opaque;
+//! `cluster::archive` decides when to archive, fetch and prune, and makes replicas agree.
 //!
 //! A segment receives batches until it is full or a different one is needed. Until then its index
 //! entries are kept in memory. They are then written to the index in one batch, with a summary that
@@ -14,14 +14,22 @@
 //! A record's *seal index* is the Raft log index of the entry that sealed the conversation. *Seal
 //! order* sorts by seal index and then by conversation ID.
 
+#[cfg(test)]
+mod archive_test;
 mod block;
 mod core;
 mod discard;
 mod erase;
 #[cfg(test)]
+mod erase_test;
+#[cfg(test)]
 mod faults_test;
 mod index;
+#[cfg(test)]
+mod model_test;
 mod prune;
+#[cfg(test)]
+mod prune_test;
 mod query;
 mod reader;
 mod recover;
@@ -200,12 +208,3 @@ impl Archive {
         response.await.map_err(|_| ArchiveError::Closed)?
     }
 }
-
-#[cfg(test)]
-mod archive_test;
-#[cfg(test)]
-mod erase_test;
-#[cfg(test)]
-mod model_test;
-#[cfg(test)]
-mod prune_test;

@@ -21,6 +21,8 @@
 //! either of its ends is intact. Its reader reports the damage.
 
 mod check;
+#[cfg(test)]
+mod snapshot_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -866,6 +868,3 @@ fn parse_table_name(name: &str) -> Option<(GroupId, u64)> {
     let (group, number) = name.strip_suffix(TABLE_SUFFIX)?.split_once('-')?;
     Some((GroupId(group.parse().ok()?), number.parse().ok()?))
 }
-
-#[cfg(test)]
-mod snapshot_test;

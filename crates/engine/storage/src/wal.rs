@@ -7,16 +7,26 @@
 
 mod check;
 mod core;
+#[cfg(test)]
+mod damage_test;
 mod erase;
 mod frame;
 mod group;
 mod journal;
+#[cfg(test)]
+mod journal_test;
+#[cfg(test)]
+mod model_test;
 mod preallocate;
 mod recover;
 mod scan;
+#[cfg(test)]
+mod scan_test;
 mod segment;
 mod state;
 mod types;
+#[cfg(test)]
+mod wal_test;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -251,14 +261,3 @@ impl Wal {
         }
     }
 }
-
-#[cfg(test)]
-mod damage_test;
-#[cfg(test)]
-mod journal_test;
-#[cfg(test)]
-mod model_test;
-#[cfg(test)]
-mod scan_test;
-#[cfg(test)]
-mod wal_test;

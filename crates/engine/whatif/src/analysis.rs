@@ -8,6 +8,8 @@
 //! As in the reports, each visit to a queue counts with its own wait, so a customer who is transferred
 //! counts in both queues. Asynchronous work meets the service level by its ticket's deadline.
 
+#[cfg(test)]
+mod analysis_test;
 mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -584,6 +586,3 @@ fn count_overtaken(wait_ends: &[(u64, Option<u64>)]) -> u64 {
     }
     count
 }
-
-#[cfg(test)]
-mod analysis_test;

@@ -17,21 +17,20 @@ pub mod analysis;
 pub mod balance;
 pub mod distributions;
 pub mod event_queue;
+#[cfg(test)]
+mod fixture_test;
 pub mod metrics;
 mod new_agents;
+#[cfg(test)]
+mod one_queue_test;
 pub mod progress;
 pub mod recording;
 pub mod scenario;
 pub mod simulator;
+#[cfg(test)]
+mod simulator_test;
 mod steady_state;
 mod visits;
 pub mod workload;
-
-#[cfg(test)]
-mod fixture_test;
-#[cfg(test)]
-mod one_queue_test;
-#[cfg(test)]
-mod simulator_test;
 
 pub use steady_state::SteadyState;

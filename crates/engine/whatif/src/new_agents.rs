@@ -1,8 +1,8 @@
 //! Adds agents who exist only in the changed routing configuration.
 //!
 //! They have no recorded logins, so each is on duty from the start to the end of every configured
-//! shift. Recorded agents come from `recording`. The `router` and `acd` crates handle work that is
-//! open when a shift ends.
+//! shift. Recorded agents come from `recording`. `cell::router` and `acd` handle work that is open
+//! when a shift ends.
 
 use opening_hours::ShiftStatus as Shift;
 use types::ids::{AgentId, SiteId};

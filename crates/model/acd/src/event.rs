@@ -1,7 +1,7 @@
 //! Events: the only way that the state changes, and the source of updates for client streams.
 //!
 //! Applying an event never fails, and the events of one entry are in the order in which they take
-//! effect. Each event identifies its object, so delivering it twice is harmless. The `actors` crate
+//! effect. Each event identifies its object, so delivering it twice is harmless. `cell::actors`
 //! delivers them.
 //!
 //! The `Serialize` output of events and replies feeds the state machine's hash chain, so the order

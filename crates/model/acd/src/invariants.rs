@@ -9,23 +9,22 @@
 
 mod checker;
 mod conversations;
+mod deadlines_fire_once;
 #[cfg(test)]
 mod fixtures;
 mod framework;
 mod history;
+mod indexes_consistent;
 mod leader_history;
+mod memory_bounded;
+mod no_outage_penalty;
 pub(crate) mod reference;
+mod requests_idempotent;
 mod routing;
 mod rules;
 mod shadow;
-mod timers;
-
-mod deadlines_fire_once;
-mod indexes_consistent;
-mod memory_bounded;
-mod no_outage_penalty;
-mod requests_idempotent;
 mod time_monotonic;
+mod timers;
 
 use super::state::State;
 use conversations::epochs_monotonic::EpochsMonotonic;

@@ -1,36 +1,37 @@
 //! The ACD state machine of a cell: conversations, queues, offers, agents and their capacity.
 //!
-//! `Cell::apply` processes committed log entries one at a time. For each `command`, `decide` reads
-//! the state and returns either events or a `refusal`. `evolve` then applies the events and cannot
-//! fail. Finally, `matching` offers waiting conversations to available agents, using the `indexes`
-//! derived from the stored `state`. `views` and `explain` provide read-only queries, and
-//! `snapshot_records` converts the state to and from a snapshot.
+//! `Cell::apply` processes committed log entries one at a time:
 //!
-//! The `actors` crate proposes commands, and the `codec` crate serializes them. Run this
-//! crate's tests with `cargo test -p acd-tests`.
-
-pub mod command;
-pub mod event;
+//! 1. For each `command`, `decide` reads the `state`, and returns events or a refusal.
+//! 2. `evolve` applies each `event`, and cannot fail.
+//! 3. `matching` offers waiting conversations to available agents.
+//!
+//! `conversation` and `agent` are the two things that it keeps track of. `cross_cell` lets another
+//! cell's agent take a conversation, and `archive` records which ended conversations are on disk.
+//! `invariants` checks the whole state.
+//!
+//! `cell::actors` proposes the commands, and `codec` serializes them. Run this crate's tests with
+//! `cargo test -p acd-tests`.
 
 pub mod agent;
+mod apply;
 pub mod archive;
+pub mod command;
 pub mod conversation;
 pub mod cross_cell;
-pub mod version;
-
-pub mod invariants;
-pub use types::service_level;
-pub mod state;
-
-mod apply;
 mod decide;
 mod defects;
+pub mod event;
 mod evolve;
+pub mod invariants;
 pub mod matching;
-
+pub mod state;
 #[cfg(any(test, debug_assertions))]
 #[doc(hidden)]
 pub mod testing;
+pub mod version;
+
+pub use types::service_level;
 
 pub use apply::{Applied, Cell};
 pub use archive::archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};

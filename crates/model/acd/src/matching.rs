@@ -2,7 +2,7 @@
 //!
 //! Live chats are served before asynchronous work, and each by strict priority, then by deadline,
 //! then by boosted age, then by log index. When matching finishes, no available agent is eligible for
-//! a conversation that could be offered, unless its match is deferred. See `event_batch` and `evolve`
+//! a conversation that could be offered, unless its match is deferred. See `event::batch` and `evolve`
 //! for the effects of an offer.
 
 pub(crate) mod calls;

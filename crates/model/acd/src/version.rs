@@ -9,8 +9,7 @@
 //! (`topology::version`).
 //!
 //! The version that an entry needs depends only on the entry and the state, so all replicas agree
-//! on it. The `actors` crate decides when to raise the version, and `codec` defines the stored
-//! format.
+//! on it. `cell::actors` decides when to raise the version, and `codec` defines the stored format.
 
 use super::Cell;
 use super::command::Command;

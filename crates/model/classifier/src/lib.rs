@@ -3,7 +3,7 @@
 //! `NormalizedText` prepares a message for matching. `IntentModel` predicts its intent from a
 //! tenant's labeled phrases, and `Evaluation` measures the accuracy of that model. `RuleSet`
 //! combines keywords, patterns, intents and history, and returns the first rule that matches. The
-//! `api` crate calls the classifier, and the routing configuration maps the matching rule to a
+//! cell's leader calls the classifier, and the routing configuration maps the matching rule to a
 //! queue and a priority.
 //!
 //! All functions are pure. The same rules and phrases give the same results on every machine, no
@@ -30,16 +30,15 @@
 mod evaluate;
 mod features;
 mod intents;
+#[cfg(test)]
+mod intents_test;
 mod normalize;
 mod pattern;
 mod rules;
-mod training_csv;
-mod word_boundary;
-
-#[cfg(test)]
-mod intents_test;
 #[cfg(test)]
 mod rules_test;
+mod training_csv;
+mod word_boundary;
 
 pub use evaluate::{Accuracy, Evaluation};
 pub use intents::{IntentModel, IntentPrediction, TrainError};

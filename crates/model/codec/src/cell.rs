@@ -5,9 +5,13 @@
 
 pub(crate) mod assignment;
 pub mod balancing;
+#[cfg(test)]
+mod cell_test;
 pub mod cross_cell;
 pub(crate) mod from_wire;
 mod hash_chain;
+#[cfg(test)]
+mod hash_chain_test;
 pub(crate) mod limits;
 pub mod migration;
 pub mod purge;
@@ -22,11 +26,6 @@ use proto_internal::store::v1 as pb;
 use crate::error::{CodecError, check_format, check_machine_version};
 
 pub use hash_chain::HashChainApplier;
-
-#[cfg(test)]
-mod cell_test;
-#[cfg(test)]
-mod hash_chain_test;
 
 /// The current format version of a cell log entry, which this release writes.
 pub const ENTRY_FORMAT: u32 = 1;

@@ -3,6 +3,8 @@
 //! Invariants: `decode_entry(encode_entry(e)) == e`, and equal entries encode to equal bytes.
 //! Snapshots of the control state are in `snapshot`.
 
+#[cfg(test)]
+mod control_test;
 pub(crate) mod from_wire;
 pub(crate) mod to_wire;
 
@@ -14,9 +16,6 @@ use crate::error::{CodecError, check_format, check_machine_version};
 
 pub use from_wire::site_rtts;
 pub use to_wire::site_rtts as site_rtts_to_wire;
-
-#[cfg(test)]
-mod control_test;
 
 /// The current format version of a control log entry, which this release writes.
 pub const CONTROL_ENTRY_FORMAT: u32 = 1;

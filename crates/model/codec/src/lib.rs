@@ -19,9 +19,8 @@ pub mod records;
 mod records_test;
 pub mod routing_config;
 pub mod routing_toml;
+#[cfg(test)]
+mod samples;
 pub mod snapshot;
 
 pub use error::CodecError;
-
-#[cfg(test)]
-mod samples;

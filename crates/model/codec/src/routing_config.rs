@@ -4,6 +4,8 @@
 //! bytes. The text form is in `routing_toml`, and the validation rules are in the `topology` crate.
 
 pub(crate) mod from_wire;
+#[cfg(test)]
+mod routing_config_test;
 pub(crate) mod to_wire;
 
 use prost::Message as _;
@@ -20,9 +22,6 @@ pub(crate) use to_wire::{
 
 use crate::error::{CodecError, check_format};
 use crate::ids::name;
-
-#[cfg(test)]
-mod routing_config_test;
 
 /// The current format version of a stored routing configuration, which this release writes.
 pub const ROUTING_CONFIG_FORMAT: u32 = 1;

@@ -6,12 +6,20 @@
 //! the `topology` crate. The keys are documented in `docs/reference/routing.md`.
 
 mod diff;
+#[cfg(test)]
+mod diff_test;
 mod eligibility;
+#[cfg(test)]
+mod intake_test;
 pub mod keywords;
 mod metadata;
 mod nesting;
+#[cfg(test)]
+mod parse_test;
 mod queues;
 mod reader;
+#[cfg(test)]
+mod reference_test;
 mod rename;
 mod render;
 mod retire;
@@ -33,15 +41,6 @@ pub use rename::with_site_renamed;
 pub use render::render;
 pub use retire::without_site;
 pub use values::format_duration;
-
-#[cfg(test)]
-mod diff_test;
-#[cfg(test)]
-mod intake_test;
-#[cfg(test)]
-mod parse_test;
-#[cfg(test)]
-mod reference_test;
 
 /// The sample configuration that `antiphon dev` starts with: three sites, six queues and forty
 /// agents.

@@ -12,6 +12,10 @@ mod control_from_wire;
 mod control_to_wire;
 pub(crate) mod conversation_from_wire;
 pub(crate) mod conversation_to_wire;
+#[cfg(test)]
+mod history;
+#[cfg(test)]
+mod snapshot_test;
 
 use std::sync::Arc;
 
@@ -21,11 +25,6 @@ use topology::ControlStateMachine;
 
 use crate::error::CodecError;
 use chunks::ChunkWriter;
-
-#[cfg(test)]
-mod history;
-#[cfg(test)]
-mod snapshot_test;
 
 /// Maximum size of a snapshot chunk, in bytes.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;

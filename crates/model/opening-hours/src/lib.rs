@@ -2,7 +2,7 @@
 //!
 //! `Zone` converts between instants and local time. `Hours` holds the weekly periods and date
 //! exceptions of one queue or shift pattern. `Roster` assigns shift patterns to agents. The `acd`
-//! crate decides what a closed queue or an ending shift means for routing, and the `actors` crate
+//! crate decides what a closed queue or an ending shift means for routing, and `cell::actors`
 //! decides when to check.
 //!
 //! All functions are pure: they depend only on their arguments and the bundled time zone database,
@@ -22,15 +22,14 @@
 
 mod business_time;
 mod hours;
-mod parser;
-mod roster;
-mod words;
-mod zone;
-
 #[cfg(test)]
 mod hours_test;
+mod parser;
+mod roster;
 #[cfg(test)]
 mod roster_test;
+mod words;
+mod zone;
 
 pub use business_time::BusinessTime;
 pub use hours::{DATES_MAX, Hours, OpeningState, RULES_MAX};

@@ -14,6 +14,8 @@
 //! described in `docs/concepts/scheduling.md`.
 
 mod check;
+#[cfg(test)]
+mod check_test;
 mod deferred;
 mod exchange;
 mod gaps;
@@ -27,9 +29,13 @@ mod roster;
 mod search;
 mod shift;
 mod solver;
+#[cfg(test)]
+mod solver_test;
 mod staffing;
 mod strain;
 mod weekends;
+#[cfg(test)]
+mod weeks_test;
 
 pub use check::check;
 pub use gaps::gaps;
@@ -39,10 +45,3 @@ pub use problem::*;
 pub use shift::takes_off;
 pub use solver::{place_breaks, solve};
 pub use staffing::coverage;
-
-#[cfg(test)]
-mod check_test;
-#[cfg(test)]
-mod solver_test;
-#[cfg(test)]
-mod weeks_test;

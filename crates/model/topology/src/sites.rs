@@ -2,8 +2,8 @@
 //!
 //! The logic is pure. No assessment is made without reports from a majority of sites, and
 //! short-lived changes are not recorded. A site that was down fails back only when an operator
-//! resumes it, or after it has been healthy for the routing configuration's `failback` period. The
-//! `control-plane` crate collects the reports, and the `acd` crate handles disconnected agents.
+//! resumes it, or after it has been healthy for the routing configuration's `failback` period.
+//! `cluster::control_plane` collects the reports, and the `acd` crate handles disconnected agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 

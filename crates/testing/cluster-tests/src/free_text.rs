@@ -74,7 +74,7 @@ const EXEMPT: &[&str] = &[
     "OpenRequest.consent",
     // This needs a halted cell, and is read back in `skip_entry`.
     "SkipEntryRequest.reason",
-    // This needs a caller with an agent, and is read back in the tests of `cell-handlers`.
+    // This needs a caller with an agent, and is read back in the tests of `cell::handlers`.
     "TakeOverRequest.reason",
 ];
 const QUEUE: &str = "travel-en";

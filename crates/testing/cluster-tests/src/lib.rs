@@ -1,7 +1,7 @@
 //! Tests that start whole nodes in one process, usually as the three-site `server::dev` cluster.
 //!
-//! All tests share one binary, so that the node is linked only once. Each module covers one
-//! subject, and `conversations` also has the helpers that start a cluster and connect clients.
+//! All tests share one binary, so that the node is linked only once. Each folder covers one
+//! subject. `engine::conversations` also has the helpers that start a cluster and connect clients.
 //! Every simulated second costs CPU time, so tests skip long waits with `time::fast_forward`.
 //!
 //! Run one module with `cargo test -p cluster-tests drain::`.

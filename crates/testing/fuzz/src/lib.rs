@@ -6,10 +6,6 @@
 //!
 //! The coverage-guided engine is in `engine`, a separate workspace, and is started with `run.sh`.
 
-pub mod mutate;
-pub mod pack;
-mod storage;
-
 mod api_calls;
 mod classification;
 #[cfg(test)]
@@ -19,6 +15,8 @@ mod history;
 mod mail_servers;
 mod mails;
 mod messengers;
+pub mod mutate;
+pub mod pack;
 mod phone_calls;
 mod replicas;
 mod sandbox;
@@ -27,6 +25,7 @@ mod script_test;
 mod server_responses;
 mod sign_ins;
 mod state_machines;
+mod storage;
 mod texts;
 
 pub use api_calls::{api_request, forward_frame};

@@ -1,7 +1,8 @@
-//! The fixture for the unit tests of services. Only tests depend on this crate.
+//! The fixture for the unit tests of services.
 //!
 //! A [`TestNode`] runs one service on the in-memory stores of [`kit::testing`]. A service's
-//! own fixture wraps the node, and adds only its fakes and its requests.
+//! own fixture wraps the node, and adds only its fakes and its requests. [`fake_mail`] is a mail
+//! server, which chaos scenarios and benchmarks use too.
 //!
 //! ```text
 //! let mut node = TestNode::with_routing(SAMPLE_ROUTING);

@@ -3,7 +3,8 @@
 //! Each module checks one invariant using only recorded observations (leaders, applied entries,
 //! acknowledgments and reads), so it also works outside the simulation. A failed check returns the
 //! invariant's name and a description. `checker` records the observations, and
-//! `acd::invariants` defines the invariants within a single cell.
+//! `acd::invariants` defines the invariants within a single cell. Most modules are in the folders
+//! `consensus`, `messages` and `routing`.
 //!
 //! | Module | Invariant |
 //! | --- | --- |

@@ -1,7 +1,7 @@
 //! Deterministic simulation: runs a production cluster on one thread, driven by a single seed.
 //!
-//! The simulation runs the real `node::run` and client SDK, replacing only the dependencies
-//! injected through `runtime::Env` and `client::ClientDeps`, and the channel adapter. With a given
+//! The simulation runs the real `server::run` and client SDK, replacing only the dependencies
+//! injected through `platform::Env` and `client::ClientDeps`, and the channel adapter. With a given
 //! build, a seed always produces the same run.
 //!
 //! `params` derives the cluster layout and workload from the seed. `world` simulates hosts, clocks

@@ -1,7 +1,7 @@
 //! The parts of `AgentService` that run on the edge.
 //!
 //! A unary action is forwarded as the equivalent stream action to the cell that handles it. The
-//! leader's handlers are in `cell-handlers`.
+//! leader's handlers are in `cell::handlers`.
 
 mod delivered;
 mod explain;

@@ -1,6 +1,6 @@
 //! The parts of `ConversationService` that run on the edge: `Open` and the conversation stream.
 //!
-//! The other calls go straight to the conversation's cell, and are declared in `cell-handlers`.
+//! The other calls go straight to the conversation's cell, and are declared in `cell::handlers`.
 
 use ports::requests::access::customer_access::CustomerAccess;
 use ports::requests::methods::Handlers;

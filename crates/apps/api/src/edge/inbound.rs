@@ -4,7 +4,7 @@
 //! end the stream. The leader is notified exactly once when the client disconnects or this node
 //! drains.
 //!
-//! `customer_stream` and `agent_stream` interpret the messages, and `stream` handles the response
+//! `customer_stream` and `agent::stream` interpret the messages, and `stream` handles the response
 //! direction.
 
 use std::collections::VecDeque;

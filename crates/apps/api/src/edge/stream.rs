@@ -5,7 +5,7 @@
 //! reason, alternative endpoints and a resume cursor. Nothing is produced ahead of the reader, so a
 //! client that stops reading is not read from either (backpressure).
 //!
-//! `customer_stream` and `agent_stream` interpret the messages, `inbound` handles the request
+//! `customer_stream` and `agent::stream` interpret the messages, `inbound` handles the request
 //! direction, and `ports::LeaderClient` finds the leader.
 
 use std::collections::VecDeque;

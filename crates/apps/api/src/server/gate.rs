@@ -5,6 +5,8 @@
 //! request's extensions and checks the object.
 
 mod anonymous;
+#[cfg(test)]
+mod gate_test;
 mod rate_limit;
 mod request_body;
 mod revocation;
@@ -360,6 +362,3 @@ where
         }
     }
 }
-
-#[cfg(test)]
-mod gate_test;

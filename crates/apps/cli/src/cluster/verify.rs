@@ -2,7 +2,7 @@
 //!
 //! The exit status is 0 only if all data that was read satisfies every invariant. It is 1 if there
 //! is a violation, and the error names the first one. It is 3 if some replicas could not be
-//! verified, and the error lists them. The checks are implemented in the `verify` crate.
+//! verified, and the error lists them. The checks are implemented in `cluster::verify`.
 
 mod journal;
 

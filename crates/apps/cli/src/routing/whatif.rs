@@ -3,9 +3,9 @@
 //! The command gives a result only if the data passes the checks of `verify` or of the backup's
 //! reader, and includes every cell.
 //!
-//! It also simulates the original configuration, which shows how closely the simulation
-//! matches the actual history. The `verify` crate reads the data directories, and the `whatif`
-//! crate runs the simulation.
+//! It also simulates the original configuration, which shows how closely the simulation matches the
+//! actual history. `cluster::verify` reads the data directories, and the `whatif` crate runs the
+//! simulation.
 
 mod html;
 

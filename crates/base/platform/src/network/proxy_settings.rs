@@ -1,4 +1,4 @@
-//! The outbound proxy that the process was started with. The `outbound` crate interprets the values.
+//! The outbound proxy that the process was started with. `crate::outbound` interprets the values.
 
 use std::fmt;
 

@@ -4,11 +4,10 @@
 //! actor affects no other conversation. The state machine authorizes actions, and `dispatcher`
 //! manages agent streams.
 
-mod run;
-mod step;
-
 #[cfg(test)]
 mod actor_test;
+mod run;
+mod step;
 
 use std::sync::Arc;
 

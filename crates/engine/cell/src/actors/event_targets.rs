@@ -1,7 +1,7 @@
 //! Maps events to the conversations and agents that they affect, and provides the state queries
 //! used by streams and leader tasks.
 //!
-//! Keeping these in one module limits how much of this crate depends on the state machine's event
+//! Keeping these in one module limits how much of the actors depends on the state machine's event
 //! types. Nothing here modifies the state.
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Tracks the in-flight actions of one stream.
 //!
 //! Each action is submitted to the cell before the next one is read, which preserves their order.
-//! The caller enforces the limit on in-flight actions through `poll_capacity`. `customer` and
+//! The caller enforces the limit on in-flight actions through `poll_capacity`. `customers::stream` and
 //! `agent_session` turn the results into responses.
 
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! Handles unary calls on the leader of a cell.
 //!
-//! A write is a single log entry and a read is linearizable. Streams are handled in `customer` and
+//! A write is a single log entry and a read is linearizable. Streams are handled in `customers::stream` and
 //! `agent_session`, transcripts in `transcript`, and listings in `lists`.
 
 use std::ops::ControlFlow;

@@ -4,8 +4,8 @@
 //! (backpressure). When the stream ends, it first delivers the result of every action whose outcome
 //! is known, and then the reason for ending.
 //!
-//! `customer` and `agent_session` produce the messages, and the `forward` crate carries them
-//! between nodes.
+//! `customers::stream` and `agent_session` produce the messages, and `cluster::forward` carries them between
+//! nodes.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -6,7 +6,7 @@
 //! from disk like any other. Each peer has one second to respond. The candidate range stays fixed
 //! until it has been evicted.
 //!
-//! The quorum rules are in `quorum` and the request handlers are in `peer_rpc`. The `actors` crate
+//! The quorum rules are in `quorum` and the request handlers are in `peer_rpc`. `cell::actors`
 //! proposes the eviction.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Node-to-node archive RPCs: client helpers and request handlers.
 //!
-//! A response contains at most one page, and a node never vouches for data that it cannot read. The
-//! `forward` crate provides the transport. The `eviction`, `read` and `anti_entropy` modules use
+//! A response contains at most one page, and a node never vouches for data that it cannot read.
+//! `crate::forward` provides the transport. The `eviction`, `read` and `anti_entropy` modules use
 //! the responses.
 
 use std::sync::LazyLock;

@@ -1,8 +1,8 @@
 //! Errors that prevent a node from starting.
 //!
 //! Each message states what failed and what to do next. For damaged data, that depends on whether
-//! the node has peers, so the command line adds it. Problems on a running node are reported by the
-//! `status` crate.
+//! the node has peers, so the command line adds it. Problems on a running node are reported by
+//! `crate::status`.
 
 use std::io;
 use std::net::SocketAddr;

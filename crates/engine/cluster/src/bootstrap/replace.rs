@@ -3,10 +3,10 @@
 //! identity, and has that identity removed.
 //!
 //! The old ID never votes again, and the new ID starts with an empty log. Corrupt data is moved
-//! aside, and deleted only by a purge. An interrupted replacement resumes at the next start. A second
-//! corruption on the same disk requires an operator. The `storage` crate detects corruption, the
-//! `topology` crate assigns IDs and votes, and the `cells` and `archive` crates bring the new
-//! replica up to date.
+//! aside, and deleted only by a purge. An interrupted replacement resumes at the next start. A
+//! second corruption on the same disk requires an operator. The `storage` crate detects corruption,
+//! the `topology` crate assigns IDs and votes, and `crate::cells` and `crate::archive` bring the
+//! new replica up to date.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! Builds the data directory of a new single-node cluster from the states in a backup.
 //!
-//! The cluster gets a new ID, CA and cluster key, so the old cluster's nodes and tokens are refused.
-//! It also begins an [`era`](crate::bootstrap::era), so it issues no number that the old cluster has issued.
-//! The identity is written last, so a directory whose restore was interrupted never starts. The
-//! cells' states are from slightly different moments, and reconcile their shared work like those of
-//! a recovered cluster. The `backup` crate reads and verifies the backup.
+//! The cluster gets a new ID, CA and cluster key, so the old cluster's nodes and tokens are
+//! refused. It also begins an [`era`](crate::bootstrap::era), so it issues no number that the old
+//! cluster has issued. The identity is written last, so a directory whose restore was interrupted
+//! never starts. The cells' states are from slightly different moments, and reconcile their shared
+//! work like those of a recovered cluster. `admin::backup` reads and verifies the backup.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,7 +1,7 @@
 //! Client for the intake hook, an external service that chooses the queue for new conversations.
 //!
 //! A customer never waits for the hook longer than `intake.hook_timeout_ms`. Failures are logged at
-//! most once a minute. `cell-handlers` builds the request and applies the response, and the
+//! most once a minute. `cell::handlers` builds the request and applies the response, and the
 //! `outbound` module manages the connection.
 
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! the membership matches the control state.
 //!
 //! The loop is level-triggered and makes one change at a time. If a change is interrupted, the next
-//! leader continues it. The `step` module chooses the next change, and `control-plane` records
-//! the result in the control group.
+//! leader continues it. The `step` module chooses the next change, and `crate::control_plane`
+//! records the result in the control group.
 
 mod step;
 

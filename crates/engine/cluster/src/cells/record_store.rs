@@ -1,8 +1,8 @@
 //! Gives services access to the record store of every Raft group.
 //!
-//! Transactions travel to the group's leader like any other call, and so do the queries that `reads`
-//! does not allow on the local replica. The handlers are in `cell-handlers` and `control-plane`, and
-//! the store itself is in `records`.
+//! Transactions travel to the group's leader like any other call, and so do the queries that
+//! `reads` does not allow on the local replica. The handlers are in `cell::handlers` and
+//! `crate::control_plane`, and the store itself is in `records`.
 
 use std::sync::Arc;
 

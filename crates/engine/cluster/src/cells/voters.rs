@@ -2,7 +2,7 @@
 //! divergence can be detected.
 //!
 //! A replica that does not respond in time counts as unknown, and requests are not retried here.
-//! The `actors` crate chooses which replicas to query and compares the results.
+//! `cell::actors` chooses which replicas to query and compares the results.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! Only the leader makes changes. A routing configuration is applied only if the current version is
 //! the one that the caller expects, and the response lists the cells that have adopted it. The
-//! rules are in the `topology` crate, and the `actors` crate implements adoption.
+//! rules are in the `topology` crate, and `cell::actors` implements adoption.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

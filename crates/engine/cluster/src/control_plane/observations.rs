@@ -1,6 +1,6 @@
 //! This node's latest measurements of its peers: clock offsets and round-trip times.
 //!
-//! The `status` crate takes the measurements. The control leader uses them to place voters.
+//! `crate::status` takes the measurements. The control leader uses them to place voters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! The clock never goes backward within one leader's term. A new leader continues from the previous
 //! leader's time plus the time elapsed since, so a ten-minute timeout still takes ten minutes
 //! across a failover. It takes longer if the new leader restarted after the last entry. `CellClock`
-//! in the `actors` crate implements the carry-over, and the state machine applies `max(now, at)`.
+//! in `cell::actors` implements the carry-over, and the state machine applies `max(now, at)`.
 
 use cell::actors::CellClock;
 use parking_lot::Mutex;

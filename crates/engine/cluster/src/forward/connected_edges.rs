@@ -1,7 +1,7 @@
 //! Tracks which edges have a forwarding connection to this node.
 //!
 //! One function, `is_server_fault`, decides whether a client's silence could be caused by an outage
-//! in the cluster. The `actors` crate acts on the result. The leader balancer learns here that other
+//! in the cluster. `cell::actors` acts on the result. The leader balancer learns here that other
 //! nodes cannot reach this one.
 
 use std::collections::BTreeMap;

@@ -5,8 +5,8 @@
 //! what the edge has granted. A slow stream does not block the others, and one that exceeds its
 //! window is ended without affecting them.
 //!
-//! See `serve` for the handshake and `flow_control` for window sizes. The leader handlers in the
-//! `cell-handlers` crate implement the streams.
+//! See `serve` for the handshake and `flow_control` for window sizes. The leader handlers in
+//! `cell::handlers` implement the streams.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{poll_fn, ready};

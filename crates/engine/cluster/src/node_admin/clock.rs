@@ -1,8 +1,8 @@
 //! The time that a running node uses in place of its machine's clock.
 //!
-//! Invariant: one wrong clock does not move the time. The rules are in `timeline`. The `status`
-//! crate reads the peers' clocks. The file `clock` in the data directory holds the last known time,
-//! so that a single node also notices a jump while it was stopped.
+//! Invariant: one wrong clock does not move the time. The rules are in `timeline`. `crate::status`
+//! reads the peers' clocks. The file `clock` in the data directory holds the last known time, so
+//! that a single node also notices a jump while it was stopped.
 
 mod timeline;
 #[cfg(test)]

@@ -3,8 +3,8 @@
 //!
 //! A drill ends when its duration expires, when an operator ends it, or a few seconds after some
 //! group loses its quorum without this site. The side channel carries no other requests and does
-//! not count as a connection. The `isolation` module blocks the network, and the `status` crate
-//! starts drills.
+//! not count as a connection. The `isolation` module blocks the network, and `crate::status` starts
+//! drills.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

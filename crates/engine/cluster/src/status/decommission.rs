@@ -1,8 +1,7 @@
 //! Reports nodes whose decommissioning is blocked, and the progress of a site's retirement.
 //!
 //! This is a pure function of the control state and reachability, and each message names the node
-//! that is blocking. The `topology` crate chooses successors, and the `cells` crate moves the
-//! votes.
+//! that is blocking. The `topology` crate chooses successors, and `crate::cells` moves the votes.
 
 use proto_api::v1::{GetStatusResponse, Retirement};
 use topology::ControlState;

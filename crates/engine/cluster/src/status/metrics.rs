@@ -6,11 +6,10 @@
 //! Each component records its own metrics, and `http_admin` serves the page.
 
 mod contact_center;
-mod process;
-mod reference;
-
 #[cfg(test)]
 mod metrics_test;
+mod process;
+mod reference;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -7,6 +7,8 @@
 mod classify;
 mod codes;
 mod customer;
+#[cfg(test)]
+mod errors_test;
 
 use std::time::Duration;
 
@@ -416,9 +418,6 @@ pub fn forming(group: &str) -> Refusal {
     refusal(ErrorReason::ClusterForming, format!("{group} is still forming; retry shortly"))
         .retry(limits::RETRY_FORMING_MS)
 }
-
-#[cfg(test)]
-mod errors_test;
 
 /// Builds the refusal for a node that belongs to a different cluster.
 #[must_use]

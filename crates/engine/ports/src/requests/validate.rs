@@ -6,6 +6,8 @@
 mod actions;
 mod customer;
 pub mod supervisor;
+#[cfg(test)]
+mod validate_test;
 
 use proto_api::v1::{Attachment, Refusal};
 use types::ids::{
@@ -168,6 +170,3 @@ pub fn text_or_empty(optional: &str) -> Result<(), Refusal> {
         present => text(present),
     }
 }
-
-#[cfg(test)]
-mod validate_test;

@@ -2,7 +2,7 @@
 //!
 //! The control group records the cluster's profile, and an operator can change it at any time.
 //! openraft's timeouts are fixed when a replica starts, so they are those of the slowest profile.
-//! The `heartbeats` and `election_priority` modules apply the current profile on top of them. No
+//! The `heartbeats` and `priority` modules apply the current profile on top of them. No
 //! timeout affects safety, so nodes may briefly use different profiles.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Opens every connection from this node to another member, directly or through a third node.
 //!
 //! Invariant: the result is the same secured byte stream on either path, so Raft, forwarded calls
-//! and files need no code for a broken link. TLS is always end to end. The `forward` crate chooses
+//! and files need no code for a broken link. TLS is always end to end. `cluster::forward` chooses
 //! each peer's path, and publishes it in the [`Directory`].
 
 mod splice;

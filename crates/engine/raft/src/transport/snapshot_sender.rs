@@ -1,4 +1,4 @@
-//! Sends a snapshot and its table to a follower. The other side is in `snapshot_receiver`.
+//! Sends a snapshot and its table to a follower. The other side is in `snapshots::receiver`.
 //!
 //! openraft repeats a failed attempt with the snapshot that is current by then. Each attempt first
 //! asks which chunks the follower has kept, and skips those. Between attempts, the leader therefore

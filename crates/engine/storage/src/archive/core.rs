@@ -2,7 +2,7 @@
 //!
 //! Invariant: a file's entries are looked up in exactly one location: in memory while the file is
 //! being written, and in the index afterward. While any file is in neither, lookups never report a
-//! record as absent. Write ordering is in `writer` and indexing is in `index_builder`.
+//! record as absent. Write ordering is in `writer` and indexing is in `index::builder`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;

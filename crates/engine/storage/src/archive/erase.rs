@@ -1,8 +1,8 @@
 //! Erasure: removes the bytes of records from the segment files and from the index, or replaces them.
 //!
 //! A file is replaced by a rename, so after a crash it is either the old one or the new one. The
-//! new file has a new salt, and only the intact records that were neither erased nor discarded. The
-//! `archive` crate decides what is erased.
+//! new file has a new salt, and only the intact records that were neither erased nor discarded.
+//! `cluster::archive` decides what is erased.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -2,7 +2,7 @@
 //!
 //! The caller always gets a result or an [`IndexError`] within [`CALL_TIMEOUT`]. The index
 //! interface is in `platform::disk::index`, the stored format is in `pages`, and fault recovery is in
-//! `index_builder`.
+//! `index::builder`.
 
 pub(crate) mod builder;
 pub(crate) mod entries;

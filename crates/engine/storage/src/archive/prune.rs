@@ -5,7 +5,7 @@
 //! is deleted, never the clock. A file's index entries are dropped with it, even when the index
 //! cannot be written. Eviction always extends to the end of a range that has its own digest. The
 //! eviction watermark, the log index up to which records were evicted, survives a crash unless the
-//! disk was full. The `archive` crate decides when to prune and supplies the retention policies.
+//! disk was full. `cluster::archive` decides when to prune and supplies the retention policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Startup recovery: finds the archive's files and determines which of them the index covers.
 //!
-//! A file counts as indexed only if its summary covers its full length. `index_builder` rescans all
+//! A file counts as indexed only if its summary covers its full length. `index::builder` rescans all
 //! other files.
 
 use std::collections::BTreeMap;

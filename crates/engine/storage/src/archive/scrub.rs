@@ -1,6 +1,6 @@
 //! The scrub: rereads segments, oldest first, to detect bit rot while peers still have a good copy.
 //!
-//! Each pass reads every record once and verifies that the index contains it. The `archive` crate
+//! Each pass reads every record once and verifies that the index contains it. `cluster::archive`
 //! schedules the scrub and repairs damage by copying from a peer.
 
 use std::sync::Arc;

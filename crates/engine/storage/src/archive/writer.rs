@@ -2,7 +2,7 @@
 //!
 //! A record becomes visible only after it has been synced, read back and compared. A file is never
 //! written again after a failed write or sync. Lookups (`lookup`) and the indexing of rescanned
-//! files (`index_builder`) run concurrently with this task.
+//! files (`index::builder`) run concurrently with this task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,7 +1,7 @@
 //! Tracks customers' earlier conversations, for intake rules that depend on contact history.
 //!
 //! It keeps as many per customer as a leader would consider, newest first. `cell_history` decides
-//! how far back to record, and the `router` crate evaluates the rules.
+//! how far back to record, and `cell::router` evaluates the rules.
 
 use std::collections::BTreeMap;
 

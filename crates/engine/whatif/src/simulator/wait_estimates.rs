@@ -1,7 +1,7 @@
 //! The estimated wait times (EWT) that customers would be quoted, and their accuracy.
 //!
 //! As on a real leader, estimates come from a queue scan that is cached for one second. The
-//! estimator itself is in the `router` crate.
+//! estimator itself is in `cell::router`.
 
 use std::collections::BTreeMap;
 

@@ -5,8 +5,8 @@
 //! removes it from its files. A rewrite also applies the [redactions](crate::conversation::redaction) of archived
 //! conversations. No command names a customer, because commands stay in the log.
 //!
-//! Invariant: a rewrite applies only to the exact ranges that it was computed from. The `archive`
-//! crate decides what is erased, and computes the digests.
+//! Invariant: a rewrite applies only to the exact ranges that it was computed from.
+//! `cluster::archive` decides what is erased, and computes the digests.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //! suspect, lost and gone, and requeues their work or puts it on hold.
 //!
 //! Invariant: leases only affect liveness. Safety comes from the conversation's owner epoch, which
-//! fences every action. Heartbeats are received by the `actors` crate.
+//! fences every action. Heartbeats are received by `cell::actors`.
 
 use std::collections::BTreeSet;
 

@@ -25,6 +25,8 @@ use crate::state::queue_stats::OfferOutcome;
 use crate::state::{CustomerRecordKey, State};
 
 mod causes;
+#[cfg(test)]
+mod deadlines_fire_once_test;
 
 use causes::{TimerEffects, cancels_timer, triggering_timers};
 
@@ -382,6 +384,3 @@ impl DeadlinesFireOnce {
         }
     }
 }
-
-#[cfg(test)]
-mod deadlines_fire_once_test;

@@ -2,8 +2,8 @@
 //! waiting time) for a conversation of another cell.
 //!
 //! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
-//! same, the queue's normal strategy decides. The routing configuration defines the costs, and the
-//! `router` crate chooses the cell.
+//! same, the queue's normal strategy decides. The routing configuration defines the costs, and
+//! `cell::router` chooses the cell.
 
 use types::ids::{AgentId, QueueId};
 

@@ -2,9 +2,9 @@
 //! agents can migrate to another.
 //!
 //! Once a cell knows its buckets, it never opens a conversation for another cell's customer. A
-//! stale assignment from the control group never changes a region that was migrated or taken
-//! over. The control group assigns buckets to cells, and the `forward` crate routes requests to the
-//! right cell.
+//! stale assignment from the control group never changes a region that was migrated or taken over.
+//! The control group assigns buckets to cells, and `cluster::forward` routes requests to the right
+//! cell.
 
 use mutants::mutant;
 use types::buckets::Bucket;

@@ -2,7 +2,7 @@
 //! version.
 //!
 //! Cell time never moves backward. All deadline extensions after a leader change are computed in
-//! this module. The `actors` crate decides which commands the leader proposes.
+//! this module. `cell::actors` decides which commands the leader proposes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,7 +3,7 @@
 //!
 //! Replicas and the verifier all advance the chain through this one function. State machines that
 //! produced the same replies and events have the same hash, and after a divergence the hashes never
-//! match again. The `actors` crate compares hashes between replicas.
+//! match again. `cell::actors` compares hashes between replicas.
 //!
 //! Replies and events are hashed in the [postcard] format, which is specified, independent of the
 //! platform and free of names. It is positional, and replicas on different releases must compute

@@ -6,22 +6,21 @@
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod agents;
+mod bounds_test;
 mod conversations;
+mod counters_test;
 mod cross_cell;
+mod defect_test;
 mod fired_deadlines;
+mod leader_test;
 mod overtakes;
 mod pair;
+mod property_test;
 mod random_configs;
+mod records_test;
 mod retries;
 mod routing;
-mod supervisor_actions;
-
-mod bounds_test;
-mod counters_test;
-mod defect_test;
-mod leader_test;
-mod property_test;
-mod records_test;
 mod routing_config_test;
 mod snapshot_test;
+mod supervisor_actions;
 mod version_test;

@@ -1,7 +1,7 @@
 //! Tracks which of a cell's conversations and offers an agent's client has received.
 //!
 //! After a reconnect, the cell sends a new snapshot of the agent's work. If it omits something that
-//! the client has, the removal is reported exactly once. Used by `agent_fan_in`.
+//! the client has, the removal is reported exactly once. Used by `fan_in`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

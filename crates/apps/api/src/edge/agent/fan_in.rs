@@ -6,7 +6,7 @@
 //! complete when every cell has sent its part or a timeout expires. State is bounded by the number
 //! of cells.
 //!
-//! Each cell's stream comes from `leader::agent_session`. `agent_stream` numbers the responses, and
+//! Each cell's stream comes from `cell::handlers`. `agent::stream` numbers the responses, and
 //! `delivered` tracks what the client has received.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

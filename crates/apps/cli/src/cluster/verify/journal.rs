@@ -1,7 +1,7 @@
 //! Prints the audit journal section of `antiphon verify --data DIR`.
 //!
 //! Each violation is reported with its group, entry and file position. Any gap between the journal
-//! and the log is reported too. The `verify` crate reads the journal.
+//! and the log is reported too. `cluster::verify` reads the journal.
 
 use cli_services::support::error::CliError;
 use cli_services::support::table::{

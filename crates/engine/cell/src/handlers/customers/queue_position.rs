@@ -4,7 +4,8 @@
 //! Positions and estimates cover all cells, from the reports that the router fetches each second.
 //! Each queue is scanned at most once per second, regardless of the number of readers. The estimate
 //! shown to a customer increases only if the previous one has elapsed, the queue had no agents, the leader
-//! changed, or it was given before other cells had reported their arrivals. `router` computes the estimates and `customer` sends them.
+//! changed, or it was given before other cells had reported their arrivals.
+//! `crate::router` computes the estimates and `customers::stream` sends them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,7 +2,7 @@
 //! new conversation.
 //!
 //! The hook is called only for new conversations and is bounded by its deadline. A response that
-//! names an unknown queue is ignored. The `cells` crate implements the call, and the ACD decides
+//! names an unknown queue is ignored. `cluster::cells` implements the call, and the ACD decides
 //! which routing input takes precedence.
 
 use acd::command::{Open, RoutingHookResult};

@@ -2,7 +2,7 @@
 //!
 //! The request is refused while a majority of the cell's voters is reachable, because they may
 //! still be serving it. The request is idempotent. The `topology` crate reassigns the cell's
-//! customers and agents, and the `cells` crate removes its replicas.
+//! customers and agents, and `crate::cells` removes its replicas.
 
 use ports::requests::errors::{field_invalid, refusal};
 use proto_api::v1::{AbandonCellRequest, AbandonCellResponse, ErrorReason, Refusal};

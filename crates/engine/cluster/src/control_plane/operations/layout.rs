@@ -2,8 +2,7 @@
 //! each cell has voters.
 //!
 //! The desired placement in a response comes from the same function that the nodes use to move
-//! voters. The `topology` crate validates layouts, and the `cells` crate changes Raft
-//! membership.
+//! voters. The `topology` crate validates layouts, and `crate::cells` changes Raft membership.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! If new nodes at the same site take over, only nodes that no peer can reach are decommissioned.
 //! Repeating the request changes nothing further. The `topology` crate validates it, and the
-//! `reconcile` module and the `cells` crate move the voters.
+//! `reconcile` module and `crate::cells` move the voters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! A drill is refused if the cluster has any problem, or if it targets the site of the node that
 //! handles the request. If any node at the site fails to start the drill, it is ended on all of
-//! them. The `node-admin` crate blocks the network, and the CLI measures the impact.
+//! them. `crate::node_admin` blocks the network, and the CLI measures the impact.
 
 use std::time::Duration;
 

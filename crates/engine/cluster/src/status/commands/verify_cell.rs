@@ -2,7 +2,7 @@
 //! results are collected for comparison.
 //!
 //! A node that does not respond is reported as unreachable. The call never waits for a verification
-//! to finish, so the caller polls. The `verify` crate verifies each replica.
+//! to finish, so the caller polls. `crate::verify` verifies each replica.
 
 use std::time::Duration;
 

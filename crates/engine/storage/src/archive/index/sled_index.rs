@@ -1,6 +1,6 @@
 //! The archive index backed by sled 0.34, which is treated as unreliable.
 //!
-//! An error, panic or missing file in sled results only in an index fault. `index_builder` recovers
+//! An error, panic or missing file in sled results only in an index fault. `index::builder` recovers
 //! from faults.
 
 use std::ops::Bound;

@@ -2,7 +2,7 @@
 //! Raft group's entry range and any integrity problems.
 //!
 //! Nothing on disk is modified, and only one segment is in memory at a time. Damage is reported
-//! with its entries and location, and reading continues after it. The `verify` crate interprets the
+//! with its entries and location, and reading continues after it. `cluster::verify` interprets the
 //! entries.
 
 use std::collections::BTreeMap;

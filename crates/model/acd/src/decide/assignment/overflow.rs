@@ -2,8 +2,8 @@
 //! residency restriction. Asynchronous work overflows only by its own wait.
 //!
 //! Invariant: an agent who became eligible for a conversation stays eligible. One entry updates at
-//! most `RECLASS_MAX` conversations, and the leader repeats the command for the rest. The `router`
-//! crate decides when to overflow.
+//! most `RECLASS_MAX` conversations, and the leader repeats the command for the rest.
+//! `cell::router` decides when to overflow.
 
 use std::collections::BTreeMap;
 

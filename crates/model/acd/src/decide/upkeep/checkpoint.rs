@@ -2,8 +2,8 @@
 //! state.
 //!
 //! This never fails. A checkpoint is ignored if it is not newer than the last one or refers to an
-//! entry that has not been applied yet. The `actors` crate compares checkpoints with the replica's
-//! own state.
+//! entry that has not been applied yet. `cell::actors` compares checkpoints with the replica's own
+//! state.
 
 use crate::command::reply::CommandResult;
 use crate::event::Event;
