@@ -38,10 +38,10 @@ mod texts_test;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use contact::widget::Widgets;
 use kit::{PeerHandler, Registry, ServiceContext, SiteAddress};
 use topology::ControlState;
 use types::ids::SiteId;
-use widget::Widgets;
 
 pub use routes::add_routes;
 
@@ -55,8 +55,7 @@ mod packages {
     use customers;
     use reports::regions;
     use self_service::{assist, knowledge};
-    use tickets::desk;
-    use tickets::model as tickets;
+    use tickets::{self, desk};
 
     pub(crate) mod console {
         kit::include_messages!("antiphon.console");
