@@ -23,6 +23,8 @@ import { customerOf, profileName } from "./summary.js";
 const CALL_MS = 60_000;
 /** How long the dialog waits for an erasure, which can outlast a call across continents. */
 const ERASURE_MS = 120_000;
+/** The tickets of other customers that the dialog names. A colleague can be in copy on thousands. */
+const OTHER_TICKETS_MAX = 20;
 const CONSEQUENCES = /** @type {const} */ (["eraseCloses", "eraseDeletes", "eraseHides"]);
 
 /** @typedef {{customerId: string} | {identity: customers.IdentityKey}} Target */
@@ -153,7 +155,13 @@ export function EraseDialog({ customer, onChange, onClose }) {
     submitLabel=${t("erasePermanently")} disabled=${!matches.query.data} onSubmit=${submit} onClose=${onClose}>
     <ul class="consequences">${CONSEQUENCES.map((key) => html`<li class="row top">${icon("circle-x", "s")}${t(key)}</li>`)}</ul>
     <${MatchList} matches=${matches} heading=${t("eraseIdentities")} hint=${t("eraseUnconfirmed")} />
-    ${others.length > 0 && html`<p class="sm soft">${t("eraseOthers", { tickets: others.join(", ") })}</p>`}
+    ${
+      others.length > 0 &&
+      html`<div class="sm">
+        <p class="soft">${t("eraseOthers", { tickets: others.slice(0, OTHER_TICKETS_MAX).join(", ") })}</p>
+        ${others.length > OTHER_TICKETS_MAX && html`<p class="muted">${t("matchMoreTickets")}</p>`}
+      </div>`
+    }
     <${ReasonField} hint=${t("eraseReasonHint")} />
     <${Checkbox} label=${t("eraseConfirm")} required />
   <//>`;
