@@ -119,7 +119,6 @@ impl NodeStatusSource for NodeStatus {
         let base = known
             .map(|node| crate::control_plane::node_view(NodeId(self.node), node))
             .unwrap_or_default();
-        let service_problems = self.problems.of_services();
         let node = NodeView {
             node_id: self.node,
             reachable: true,
@@ -127,8 +126,9 @@ impl NodeStatusSource for NodeStatus {
             uptime_ms: crate::forward::millis(self.started.elapsed()),
             streams: u32::try_from((self.open_streams)()).unwrap_or(u32::MAX),
             resident_mib: resident_mib(&*self.env.usage),
-            problems: [self.problems(), service_problems.clone()].concat(),
-            service_problems,
+            // A node of 0.3.0 reports every entry of `problems` as a fault of the cluster.
+            problems: self.problems(),
+            service_problems: self.problems.of_services(),
             archive: self.cells.archive_view(),
             journal: self.wal.journal().map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),

@@ -170,7 +170,7 @@ fn node_problems(node: &NodeView) -> Vec<String> {
     if !node.reachable {
         return vec![format!("node {} at site {} is unreachable", node.node, node.site)];
     }
-    let own = node.problems.iter().filter(|problem| !node.service_problems.contains(problem));
+    let own = node.problems.iter();
     let mut problems = Vec::from_iter(own.map(|problem| format!("node {}: {problem}", node.node)));
     problems.extend(node.drained.as_ref().map(|drained| {
         let (operator, reason) = (&drained.requested_by, &drained.reason);

@@ -111,7 +111,7 @@ fn problem_of_a_service_degrades_the_cluster_and_leaves_it_sound() {
     let outage = vec!["channel mail is down".to_owned()];
     let mut status = three_node_status([true; 3]);
     for node in &mut status.nodes {
-        (node.problems, node.service_problems) = (outage.clone(), outage.clone());
+        node.service_problems.clone_from(&outage);
     }
     let mut with_full_disk = status.clone();
     diagnose(&mut status);
