@@ -45,6 +45,10 @@ async fn secrets_are_kept_but_never_returned_and_bad_settings_change_nothing() {
     assert_eq!(results, [crate::v1::CheckResult::Passed; 3]);
     node.call(DeleteChannelRequest { request_id: node.id(), account: CHAT.into() }).await.unwrap();
     assert_eq!(node.context.vault.get("channel/app-cn"), Ok(None));
+    let endings =
+        node.context.store.local_control().all::<kit::recovery::endings::Ending>().unwrap();
+    let is_ended = |subject| endings.iter().any(|ending| ending.value.subject == subject);
+    assert!(is_ended(CHAT) && is_ended("channel/app-cn"), "a restore would reconnect it");
     assert_eq!(node.post(CHAT, "signed", vec![]).await, 404);
 }
 

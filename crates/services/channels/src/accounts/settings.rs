@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use channel_adapter::{AdapterSpec, OptionSpec};
 use kit::mail_fields::is_address;
+use kit::recovery::endings::Ending;
 use kit::{
     Entity as _, Scan, SealedValue, Stored, Transaction, authorize_private_host, check_revision,
     not_allowed, principal, require,
@@ -468,6 +469,14 @@ async fn delete(
         writes.delete::<SealedValue>(&tokens_name(&stored.value));
         writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);
         writes.delete::<crate::stored::Hold>(name);
+
+        // The mailbox may belong to someone else by the time of a restore.
+        let now_ms = service.context.now_ms();
+        writes.outlast_restores(&Ending::without::<Account>(name, now_ms));
+        for secret in [tokens_name(&stored.value), secret_name(name)] {
+            writes.outlast_restores(&Ending::without::<SealedValue>(&secret, now_ms));
+        }
+
         let sites = Scan::index_key(SiteState::KIND, &account_key(name));
         for site in store.scan::<SiteState>(CONTROL_GROUP, sites).await?.items {
             writes.delete::<SiteState>(&site.value.id());
