@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kit::portable::{File, ImportRun, permanent_problem};
 use kit::{
-    CONTROL_GROUP, Entity as _, MINUTE_MS, Next, RetryPolicy, SealedValue, SecretPurpose, Stored,
-    Transaction, not_allowed,
+    CONTROL_GROUP, MINUTE_MS, Next, RetryPolicy, SealedValue, SecretPurpose, Stored, Transaction,
+    not_allowed,
 };
 use parking_lot::Mutex;
 use ports::requests::errors::{RefusalExt as _, internal, refusal};

@@ -196,7 +196,7 @@ impl Log {
                 () = running.write_entries(file) => {}
                 () = running.flush_entries() => {}
                 () = running.summarize_refusals() => {}
-                () = placement::move_control_entries(&running.store) => {}
+                () = placement::move_control_entries(&running.context.store) => {}
             }
         };
         context.env.edge.spawn("audit log", task).detach();
