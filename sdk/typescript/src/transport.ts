@@ -2,6 +2,6 @@
 // retries and failover. It is not part of the SDK's interface.
 
 /** @internal */
-export { ApiError, failure } from "../../../crates/apps/console/ui/lib/connect.js";
+export { ApiError, failure } from "../../../crates/apps/console/ui/lib/api/connect.js";
 /** @internal */
-export { Connection, newId, sleep } from "../../../crates/apps/console/ui/lib/connection.js";
+export { Connection, newId, sleep } from "../../../crates/apps/console/ui/lib/api/connection.js";

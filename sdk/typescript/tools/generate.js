@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 
-import { methodPath } from "../../../crates/apps/console/ui/lib/connect.js";
+import { methodPath } from "../../../crates/apps/console/ui/lib/api/connect.js";
 
 const image = JSON.parse(execSync("buf build proto/public --output -#format=json", { cwd: "../..", maxBuffer: 1 << 26 }));
 const files = image.file.filter((file) => /^antiphon\.(?!hook)\w+\.v1$/.test(file.package));

@@ -1,6 +1,6 @@
 // Streams, and an agent, without a browser.
 
-import { serverStream } from "../../../crates/apps/console/ui/lib/connect.js";
+import { serverStream } from "../../../crates/apps/console/ui/lib/api/connect.js";
 import { apiClient } from "./cluster.js";
 import { PASSWORD, newId } from "./fixtures.js";
 

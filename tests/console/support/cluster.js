@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
-import { methodPath } from "../../../crates/apps/console/ui/lib/connect.js";
+import { methodPath } from "../../../crates/apps/console/ui/lib/api/connect.js";
 
 export const BINARY = process.env.ANTIPHON ?? fileURLToPath(new URL("../../../target/debug/antiphon", import.meta.url));
 

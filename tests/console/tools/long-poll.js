@@ -5,7 +5,7 @@ import { Agent, request } from "node:http";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { methodPath } from "../../../crates/apps/console/ui/lib/connect.js";
+import { methodPath } from "../../../crates/apps/console/ui/lib/api/connect.js";
 
 const PATIENCE_MS = 60_000;
 

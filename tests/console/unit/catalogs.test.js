@@ -50,11 +50,16 @@ const imports = new Map(scripts.map((file) => [file, findImports(file)]));
 /** Returns the `NAMESPACE.SECTION` for which a module creates a translator, if it does. */
 const sectionOf = (file) => /translator\("(\w+)", "(\w+)"\)/.exec(sources.get(file))?.slice(1).join(".");
 
+const foldersWithTexts = new Set(scripts.filter(sectionOf).map(dirname));
+
+/** Returns a module's folder. A subfolder without texts of its own counts as part of its parent. */
+const folderOf = (file) => (foldersWithTexts.has(dirname(file)) ? dirname(file) : dirname(dirname(file)));
+
 /** Returns the source of the modules that can pass keys to a section's translator: its folder, and that folder's users. */
 function sourceFor(section) {
   const owner = scripts.find((file) => sectionOf(file) === section);
   if (!owner) return "";
-  const folder = scripts.filter((file) => dirname(file) === dirname(owner));
+  const folder = scripts.filter((file) => folderOf(file) === dirname(owner));
   const users = scripts.filter((file) => imports.get(file).some((imported) => folder.includes(imported)));
   const source = [...folder, ...users].map((file) => sources.get(file)).join("\n");
   // A module has the values of the server's lists that it reads.

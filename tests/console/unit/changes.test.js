@@ -5,8 +5,8 @@ import { test } from "node:test";
 
 import { PresenceReporter } from "../../../crates/apps/console/ui/app/presence.js";
 import { Refresher } from "../../../crates/apps/console/ui/app/refresher.js";
-import { ApiError } from "../../../crates/apps/console/ui/lib/connect.js";
-import { Connection, sleep } from "../../../crates/apps/console/ui/lib/connection.js";
+import { ApiError } from "../../../crates/apps/console/ui/lib/api/connect.js";
+import { Connection, sleep } from "../../../crates/apps/console/ui/lib/api/connection.js";
 
 const STEP_MS = 100;
 const settle = () => new Promise((resolve) => setImmediate(resolve));

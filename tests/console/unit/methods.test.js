@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 
-import { methodPath } from "../../../crates/apps/console/ui/lib/connect.js";
+import { methodPath } from "../../../crates/apps/console/ui/lib/api/connect.js";
 
 /** Returns the contents of the files in a directory tree that have an extension, without vendored code. */
 function contents(directory, extension) {
@@ -23,7 +23,7 @@ test("every service that a page calls is declared in the package of its path", (
   const called = new Set(scripts.flatMap((script) => script.match(/(?<=["`])[A-Z]\w*Service\//g) ?? []));
   assert.ok(called.has("MigrationService/"));
   const undeclared = [...called].map(methodPath).filter((path) => !declared.includes(path));
-  assert.deepEqual(undeclared, [], "add these services to PACKAGES in lib/connect.js");
+  assert.deepEqual(undeclared, [], "add these services to PACKAGES in lib/api/connect.js");
 });
 
 test("only the router sends the browser to another page", () => {

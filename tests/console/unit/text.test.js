@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { splitQuote } from "../../../crates/apps/console/ui/components/quote.js";
-import { MessageText, loadRichText, stripFormatting } from "../../../crates/apps/console/ui/components/text.js";
+import { splitQuote } from "../../../crates/apps/console/ui/components/transcript/quote.js";
+import { MessageText, loadRichText, stripFormatting } from "../../../crates/apps/console/ui/components/text/text.js";
 
 await loadRichText();
 

@@ -11,7 +11,7 @@ antiphon=$1 port=17680
 python3 -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-warn-conflicts \
     --target "$work/python" wechatpy==1.8.18 cryptography==51.0.1 twilio==9.14.1
 export PYTHONPATH="$work/python"
-cp "$here"/{package.json,check.js,peer.py} "$here/../../../crates/apps/console/ui/lib/connect.js" "$work"
+cp "$here"/{package.json,check.js,peer.py} "$here/../../../crates/apps/console/ui/lib/api/connect.js" "$work"
 npm install --prefix "$work" --ignore-scripts --no-audit --no-fund --silent
 
 export ANTIPHON_ADDR="127.0.0.1:$port" ANTIPHON_TOKEN=dev

@@ -111,7 +111,7 @@ fn staff_page(console: &Console, request: &Request) -> Response {
         "sign-in" | "desk" | "tickets" => "inbox",
         screen => screen,
     };
-    let later = ["components/rich-text.js", &format!("{screen}/index.js")];
+    let later = ["components/text/rich-text.js", &format!("{screen}/index.js")];
     preloading_page(console, "console.html", &later, None, request)
 }
 

@@ -1,6 +1,6 @@
 //! A page's connection to the cluster: calls, files and streams that retry and fail over.
 //!
-//! The rules and the times are those of the console's `lib/connection.js`. Like a browser, a page has
+//! The rules and the times are those of the console's `lib/api/connection.js`. Like a browser, a page has
 //! one HTTP/2 connection to each address that it uses.
 //!
 //! Invariant: a retry sends the same request, so its request ID makes it take effect only once.

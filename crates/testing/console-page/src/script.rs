@@ -1,6 +1,6 @@
 //! The requests that the console makes, from `console-requests.json`.
 //!
-//! The browser test `tests/console/requests.spec.js` fails if that file and the console differ. In a
+//! The browser test `tests/console/inbox/requests.spec.js` fails if that file and the console differ. In a
 //! request, a string that starts with `$` names a variable.
 
 use std::collections::BTreeMap;

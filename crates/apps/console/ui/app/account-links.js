@@ -3,10 +3,10 @@
 // A link's token is in the fragment, which browsers send to no server and put in no Referer header.
 
 import { formValues } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";

@@ -1,6 +1,6 @@
 // Shows the secret of a new second factor to an authenticator app.
 
-import { Copyable } from "../components/form-dialogs.js";
+import { Copyable } from "../components/forms/form-dialogs.js";
 import { html } from "../lib/preact.js";
 import { encode } from "../vendor/uqr.js";
 import { t } from "./messages.js";

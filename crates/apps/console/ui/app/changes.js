@@ -6,8 +6,8 @@
 // Invariant: every new stream starts with a reset, so a change between two streams is not missed. A page's first reads
 // wait for the first reset, instead of being repeated after it.
 
-import { ApiError, toApiError, unary } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError, toApiError, unary } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { batch, effect, signal, untracked } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 import { mergeFocus, reportedFocus } from "./focus.js";

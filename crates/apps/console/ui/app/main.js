@@ -1,7 +1,7 @@
 // The entry point of the staff console.
 
-import { loadRichText } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { loadRichText } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { html, render } from "../lib/preact.js";
 import { isAccountLink } from "./account-links.js";

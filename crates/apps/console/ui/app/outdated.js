@@ -1,6 +1,6 @@
 // Notices that the console has been upgraded since this tab loaded it.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 
 const CHECK_INTERVAL_MS = 60_000;

@@ -1,7 +1,7 @@
 // Decides when to tell the stream of changes what the page shows: its focus, the open ticket, and whether the user is
 // writing. One action of the user changes these several times, and leads to one report.
 
-import { sleep } from "../lib/connection.js";
+import { sleep } from "../lib/api/connection.js";
 import { Refresher } from "./refresher.js";
 
 /** How long a report waits for further changes. Paging through a list therefore does not report every ticket. */

@@ -2,7 +2,7 @@
 //
 // A browser has one subscription. It belongs to the user who last turned it on, and ends when they sign out.
 
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { language } from "../lib/i18n.js";
 import { load, save, storedSignal } from "../lib/storage.js";
 import { navigate } from "./router.js";

@@ -1,6 +1,6 @@
 // Reloads a list whenever it has changed, without overlapping requests.
 
-import { ApiError } from "../lib/connect.js";
+import { ApiError } from "../lib/api/connect.js";
 
 const RETRY_FIRST_MS = 1_000;
 const RETRY_MAX_MS = 60_000;

@@ -1,6 +1,6 @@
 // The console's screens. `navigation.js` groups them for the rail.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { signal } from "../lib/preact.js";
 import { hasRole, me } from "./session.js";
 

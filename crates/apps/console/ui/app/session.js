@@ -3,7 +3,7 @@
 // Each tab keeps its own session, so that two tabs can belong to different users. A new tab starts with the
 // browser's most recent one.
 
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { signal } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { load, save } from "../lib/storage.js";

@@ -1,10 +1,10 @@
 // Signing in by password or single sign-on, and the page around the forms of `account-links.js`.
 
 import { formValues } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { ErrorBanner } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { LANGUAGES, language, staffLanguages } from "../lib/i18n.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";

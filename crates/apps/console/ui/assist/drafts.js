@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";

@@ -1,7 +1,7 @@
 // What the agent can use in each conversation, and whether its replies are translated.
 
-import { useRead } from "../inbox/reads.js";
-import { saved, setSaved } from "../inbox/saved.js";
+import { useRead } from "../inbox/thread/reads.js";
+import { saved, setSaved } from "../inbox/thread/saved.js";
 import { language } from "../lib/i18n.js";
 import { signal, useEffect } from "../lib/preact.js";
 

@@ -1,16 +1,16 @@
 // The settings section for the model endpoints and the features of agent assist.
 
 import { Dialog } from "../components/dialog.js";
-import { field, valueAt } from "../components/draft.js";
-import { Checkbox } from "../components/field.js";
-import { confirmAction, showDialog, showForm } from "../components/form-dialogs.js";
+import { field, valueAt } from "../components/forms/draft.js";
+import { Checkbox } from "../components/forms/field.js";
+import { confirmAction, showDialog, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { allPages, badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, PageSection, Panel } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { optionsFor, siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

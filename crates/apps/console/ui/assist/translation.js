@@ -1,12 +1,12 @@
 // Live translation: the transcript with both languages, the switch above the composer, and translated replies.
 
-import { Checkbox } from "../components/field.js";
+import { Checkbox } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
 import { languageName } from "../inbox/conversation/summary.js";
-import { useReads } from "../inbox/reads.js";
-import { ApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { useReads } from "../inbox/thread/reads.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/preact.js";
@@ -50,7 +50,7 @@ function readingsOf(items, translations) {
       translation,
     ]),
   );
-  /** @type {Map<Int64, import("../components/transcript-rows.js").Reading>} */
+  /** @type {Map<Int64, import("../components/transcript/transcript-rows.js").Reading>} */
   const readings = new Map();
   for (const { sequence, message } of byKey.size > 0 ? items : []) {
     const [translated, reply] = [

@@ -2,7 +2,7 @@
 
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, signal } from "../lib/preact.js";
 import { ChangeDialog } from "./addresses.js";

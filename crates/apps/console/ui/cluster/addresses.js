@@ -1,11 +1,11 @@
 // The cluster's public address, each site's own address, and the former addresses that still work.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";

@@ -1,10 +1,10 @@
 // The confirmations for draining, resuming, retiring and running a drill. Each names the consequence.
 
 import { Dialog, ReasonField } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { ErrorBanner, Loading } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";

@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { number, time } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";

@@ -2,7 +2,7 @@
 
 import { Dialog } from "../components/dialog.js";
 import { allPages, list } from "../components/list.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { siteName, userName } from "../lib/names.js";

@@ -1,12 +1,12 @@
 // Adding a site, following its copy, and renaming the first site.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
-import { Copyable } from "../components/form-dialogs.js";
+import { Field } from "../components/forms/field.js";
+import { Copyable } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime, percent } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { refreshNames, siteName } from "../lib/names.js";

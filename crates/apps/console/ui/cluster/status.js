@@ -1,7 +1,7 @@
 // The cluster's latest status and the last drill. The status is polled while the screen is open or a drill is running.
 
-import { ApiError } from "../lib/connect.js";
-import { connection, sleep } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { batch, signal, useEffect } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 import { sitesOf } from "./health.js";

@@ -1,7 +1,7 @@
 // The panels that interpret the status: the headline, the survivable failures and the server's warnings.
 
 import { icon } from "../components/icon.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { dateTime } from "../lib/format.js";
 import { siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

@@ -1,10 +1,10 @@
 // The controls for a single node's clock and for the cluster's timing profile.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { t } from "./messages.js";

@@ -1,9 +1,9 @@
 // The scorecard's measures, and the admin's form for their weights and targets.
 
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

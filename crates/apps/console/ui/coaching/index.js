@@ -2,7 +2,7 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
-import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
+import { CurrentDialog, showDialog } from "../components/forms/form-dialogs.js";
 import { DefinitionsLink } from "../components/measure-link.js";
 import { Tabs } from "../components/menu.js";
 import { Page } from "../components/page.js";

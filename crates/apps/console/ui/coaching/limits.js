@@ -1,11 +1,11 @@
 // Each agent's onboarding period, load limits and earned skills.
 
 import { hasRole } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { showForm } from "../components/forms/form-dialogs.js";
 import { list } from "../components/list.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { DAY_MS } from "../lib/dates.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";

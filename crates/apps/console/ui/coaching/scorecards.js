@@ -2,15 +2,15 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { Select } from "../components/field.js";
+import { Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { MeasureLink } from "../components/measure-link.js";
 import { t as common } from "../components/messages.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toastError } from "../components/toast.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { saveCsv } from "../lib/download.js";
 import { UNKNOWN, number, percent, stopwatch } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";

@@ -1,14 +1,14 @@
 // Training assignments: assigning, completing, confirming and canceling them.
 
 import { hasRole, me } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { badge, list, usePages } from "../components/list.js";
 import { AddButton } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toastError } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { agentName, optionsFor, skillName } from "../lib/names.js";
 import { html, useRef } from "../lib/preact.js";

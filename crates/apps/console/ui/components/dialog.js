@@ -2,7 +2,7 @@
 
 import { useAction } from "../lib/hooks.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
-import { Field } from "./field.js";
+import { Field } from "./forms/field.js";
 import { t } from "./messages.js";
 import { ErrorBanner } from "./states.js";
 

@@ -1,19 +1,19 @@
 // Saves a list as a CSV file. The file has the text that the list shows, so it has names in the user's language.
 
-import { ApiError } from "../lib/connect.js";
-import { toCsv } from "../lib/csv.js";
+import { ApiError } from "../lib/api/connect.js";
+import { toCsv } from "../lib/text/csv.js";
 import { saveCsv } from "../lib/download.js";
 import { UNKNOWN, number, timeStyle } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { cellNames } from "../lib/names.js";
-import { readRows } from "../lib/pages.js";
+import { readRows } from "../lib/api/pages.js";
 import { html, render } from "../lib/preact.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";
 import { toast, toastError } from "./toast.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
-/** @template Row @typedef {import("../lib/pages.js").AllRows<Row>} AllRows */
+/** @template Row @typedef {import("../lib/api/pages.js").AllRows<Row>} AllRows */
 /**
  * The headings and the rows as text. `isTruncated` says that the server has more rows than it lists.
  * @typedef {{lines: string[][], missingCells?: string[], isTruncated?: boolean}} Sheet
@@ -29,7 +29,7 @@ export function checkExportable(count) {
 
 /**
  * Reads every page of a listing for an export.
- * @template {import("../lib/pages.js").ListPage} Page @template Row
+ * @template {import("../lib/api/pages.js").ListPage} Page @template Row
  * @param {(pageToken: string) => Promise<Page>} load @param {(page: Page) => Row[]} rowsOf @returns {Promise<AllRows<Row>>}
  */
 export async function readAllRows(load, rowsOf) {

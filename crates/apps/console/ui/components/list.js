@@ -7,7 +7,7 @@ import { icon } from "./icon.js";
 import { Menu } from "./menu.js";
 import { t } from "./messages.js";
 import { Empty, tokenAfter } from "./states.js";
-import { plain } from "./text.js";
+import { plain } from "./text/text.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 /** @template Row @typedef {[heading: string, cell: (row: Row) => Children]} Column */

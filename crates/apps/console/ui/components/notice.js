@@ -1,12 +1,12 @@
 // An incident as customers see it: in the widget, on the status page, and in the preview for staff.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime, time } from "../lib/format.js";
 import { language } from "../lib/i18n.js";
 import { h, html } from "../lib/preact.js";
 import { ICONS } from "../vendor/widget-icons.js";
 import { t } from "./notice-messages.js";
-import { MessageText } from "./text.js";
+import { MessageText } from "./text/text.js";
 
 /** @param {incidents.CustomerNotice} notice @param {string} lang */
 function headline({ kind, downChannel, resolvedWallMs }, lang) {

@@ -1,19 +1,19 @@
 // The frame of a page, and forms that fill a page.
 
-import { ApiError } from "../lib/connect.js";
+import { ApiError } from "../lib/api/connect.js";
 import { useAction } from "../lib/hooks.js";
 import { html, useEffect, useId, useRef, useState } from "../lib/preact.js";
-import { useDraft, valueAt } from "./draft.js";
-import { Controls } from "./form-controls.js";
-import { CurrentDialog, showDialog } from "./form-dialogs.js";
+import { useDraft, valueAt } from "./forms/draft.js";
+import { Controls } from "./forms/form-controls.js";
+import { CurrentDialog, showDialog } from "./forms/form-dialogs.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";
 import { ErrorBanner } from "./states.js";
-import { plain } from "./text.js";
+import { plain } from "./text/text.js";
 import { toast } from "./toast.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
-/** @typedef {{title: string, text?: string, fields: import("./draft.js").FieldSpec[]}} FieldGroup */
+/** @typedef {{title: string, text?: string, fields: import("./forms/draft.js").FieldSpec[]}} FieldGroup */
 
 /**
  * A screen that shows one page at a time. When `path` changes, the open dialog closes.
@@ -68,7 +68,7 @@ export function Panel({ title, text, children }) {
 
 /**
  * Groups of fields above a bar with the submit button. `children` appear in that bar.
- * @param {{groups: FieldGroup[], draft: import("./draft.js").Draft, submitLabel: string, canSubmit?: boolean,
+ * @param {{groups: FieldGroup[], draft: import("./forms/draft.js").Draft, submitLabel: string, canSubmit?: boolean,
  *   onSubmit: () => Promise<unknown>, children?: Children, foldFrom?: number}} props The groups from the index `foldFrom` are folded.
  */
 export function PageForm({

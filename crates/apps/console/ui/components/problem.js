@@ -2,7 +2,7 @@
 
 import { translator } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { plain } from "./text.js";
+import { plain } from "./text/text.js";
 
 const t = translator("components", "remedies");
 

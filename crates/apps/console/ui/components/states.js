@@ -6,7 +6,7 @@ import { html, useEffect, useRef } from "../lib/preact.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../lib/connect.js").ApiError} ApiError */
+/** @typedef {import("../lib/api/connect.js").ApiError} ApiError */
 /** @typedef {import("../lib/preact.js").Children} Children */
 
 /** @typedef {{path: string[], label: string}} Labeled */

@@ -1,6 +1,6 @@
 // Short confirmations and errors in the corner of the window.
 
-import { ApiError } from "../lib/connect.js";
+import { ApiError } from "../lib/api/connect.js";
 import { html, signal } from "../lib/preact.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";

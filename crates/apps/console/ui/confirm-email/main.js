@@ -2,7 +2,7 @@
 //
 // Invariant: only the button confirms, because mail scanners open links.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { startTranslation } from "../lib/i18n.js";
 import { effect, html, render, useState } from "../lib/preact.js";

@@ -3,14 +3,14 @@
 // Invariants: the address receives only the widget's confirmation link, until its owner has followed that. A request
 // with another address than the browser's last one is a new visitor's, who sees none of the earlier requests.
 
-import { Field } from "../components/field.js";
-import { connection } from "../lib/connection.js";
+import { Field } from "../components/forms/field.js";
+import { connection } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { html, useEffect, useLayoutEffect, useState } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";
 import { refusalText } from "../widget/chat.js";
-import { AttachButton, Tray } from "../widget/extras/tray.js";
-import { startUpload, takeFiles } from "../widget/extras/uploads.js";
+import { AttachButton, Tray } from "../widget/extras/files/tray.js";
+import { startUpload, takeFiles } from "../widget/extras/files/uploads.js";
 import { giveAddress } from "../widget/history/email.js";
 import { t as historyText } from "../widget/history/messages.js";
 import { t as widgetText } from "../widget/messages.js";

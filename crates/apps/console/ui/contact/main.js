@@ -2,7 +2,7 @@
 //
 // Both are views of a widget session, so a request from here is a left message on the widget's channel account.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { html, render, signal } from "../lib/preact.js";
 import { load, save } from "../lib/storage.js";

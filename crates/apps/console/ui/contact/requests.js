@@ -1,6 +1,6 @@
 // The customer's own requests, each of which opens in the widget's chat view.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { Chat } from "../widget/chat.js";

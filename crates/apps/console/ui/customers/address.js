@@ -3,7 +3,7 @@
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
-import { Avatar, plain } from "../components/text.js";
+import { Avatar, plain } from "../components/text/text.js";
 import { Section } from "../inbox/conversation/section.js";
 import { CustomerTickets } from "../inbox/ticket/customer.js";
 import { html, useState } from "../lib/preact.js";

@@ -2,9 +2,9 @@
 
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { Section, sectionBody } from "../inbox/conversation/section.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { t } from "./messages.js";

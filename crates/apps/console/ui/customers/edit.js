@@ -3,11 +3,11 @@
 import { navigate } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { Dialog } from "../components/dialog.js";
-import { field, named, useDraft } from "../components/draft.js";
-import { Field } from "../components/field.js";
-import { Controls } from "../components/form-controls.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { field, named, useDraft } from "../components/forms/draft.js";
+import { Field } from "../components/forms/field.js";
+import { Controls } from "../components/forms/form-controls.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";
 import { IdentityFields, readIdentity, useOwner } from "./identity-dialogs.js";

@@ -3,11 +3,11 @@
 import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { Section } from "../inbox/conversation/section.js";
 import { hasEnded } from "../inbox/conversation/summary.js";
-import { accounts, channelTile } from "../inbox/channels.js";
-import { OutboundDialog } from "../inbox/outbound.js";
+import { accounts, channelTile } from "../inbox/channels/channels.js";
+import { OutboundDialog } from "../inbox/channels/outbound.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { accountName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";

@@ -2,14 +2,14 @@
 
 import { hasRole } from "../app/session.js";
 import { Dialog } from "../components/dialog.js";
-import { Checkbox, Field } from "../components/field.js";
+import { Checkbox, Field } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { accounts, refreshAccounts } from "../inbox/channels.js";
-import { typedCustomer } from "../lib/addresses.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { accounts, refreshAccounts } from "../inbox/channels/channels.js";
+import { typedCustomer } from "../lib/text/addresses.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { accountName } from "../lib/names.js";

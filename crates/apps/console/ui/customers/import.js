@@ -3,11 +3,11 @@
 import { Dialog } from "../components/dialog.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
-import { mailboxes } from "../inbox/channels.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { mailboxes } from "../inbox/channels/channels.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
 import { locate, splitCsv } from "./csv.js";

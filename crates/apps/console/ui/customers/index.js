@@ -6,7 +6,7 @@ import { hasRole } from "../app/session.js";
 import { ExportButton } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
-import { refreshAccounts } from "../inbox/channels.js";
+import { refreshAccounts } from "../inbox/channels/channels.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { AddressActions, WithoutProfile } from "./address.js";

@@ -3,16 +3,16 @@
 
 import { navigate } from "../app/router.js";
 import { Dialog, ReasonField } from "../components/dialog.js";
-import { Checkbox } from "../components/field.js";
+import { Checkbox } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { allPages } from "../components/list.js";
 import { whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
 import { readOn } from "../inbox/conversation/reader.js";
-import { saveFile } from "../lib/attachments.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { saveFile } from "../lib/api/attachments.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
 import { IdentityRow } from "./identities.js";

@@ -3,8 +3,8 @@
 import { readAllRows, toSheet } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { tokenAfter } from "../components/states.js";
-import { Avatar, plain } from "../components/text.js";
-import { connection, sleep } from "../lib/connection.js";
+import { Avatar, plain } from "../components/text/text.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";

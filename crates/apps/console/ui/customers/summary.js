@@ -1,10 +1,10 @@
 // What a profile says, in words and badges.
 
 import { icon } from "../components/icon.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { fact } from "../inbox/conversation/facts.js";
 import { t as conversations } from "../inbox/conversation/messages.js";
-import { accounts } from "../inbox/channels.js";
+import { accounts } from "../inbox/channels/channels.js";
 import { callerName } from "../inbox/voice/labels.js";
 import { accountName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

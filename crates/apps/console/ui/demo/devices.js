@@ -2,7 +2,7 @@
 
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
-import { MessageText, plain } from "../components/text.js";
+import { MessageText, plain } from "../components/text/text.js";
 import { time } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";

@@ -2,7 +2,7 @@
 
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { stopwatch } from "../lib/format.js";
 import { useAction, useQuery, useTick } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";

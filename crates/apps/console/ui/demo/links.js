@@ -1,6 +1,6 @@
 // The ways from the demo page to the widget, the console and the status page.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 

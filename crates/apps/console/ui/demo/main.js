@@ -1,7 +1,7 @@
 // The demo page of `antiphon dev`: a guide next to a sample company's page, which embeds the widget.
 
 import { preferences, preferredLanguages } from "../app/preferences.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { language, startTranslation } from "../lib/i18n.js";
 import { effect, html, render } from "../lib/preact.js";
 import { Company } from "./company.js";

@@ -1,6 +1,6 @@
 // The sample customer Li Wei, and the calls that play their simulated messenger and mailbox.
 
-import { connection, newId, sleep } from "../lib/connection.js";
+import { connection, newId, sleep } from "../lib/api/connection.js";
 import { signal } from "../lib/preact.js";
 import { ELSEWHERE } from "./drill.js";
 import { t } from "./messages.js";

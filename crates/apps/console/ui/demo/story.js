@@ -1,7 +1,7 @@
 // The stages of a channel failover, each checked off when the cluster reports it.
 
 import { icon } from "../components/icon.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";

@@ -4,7 +4,7 @@
 
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
-import { connection, newId, sleep } from "../lib/connection.js";
+import { connection, newId, sleep } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { SignInLink } from "./links.js";

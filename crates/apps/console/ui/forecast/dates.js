@@ -1,6 +1,6 @@
 // Dates such as `2027-02-06`. They are in the queue's time zone already, so they are handled as UTC.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { addDays } from "../lib/dates.js";
 import { dateTime } from "../lib/format.js";
 

@@ -2,12 +2,12 @@
 
 import { route, setQuery } from "../app/router.js";
 import { me } from "../app/session.js";
-import { CurrentDialog } from "../components/form-dialogs.js";
+import { CurrentDialog } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { MeasureLink } from "../components/measure-link.js";
 import { t as common } from "../components/messages.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
-import { HISTORY_CALL, connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/api/connection.js";
 import { addDays } from "../lib/dates.js";
 import { useQuery } from "../lib/hooks.js";
 import { optionsFor, queueName } from "../lib/names.js";

@@ -1,12 +1,12 @@
 // What planners tell the forecast: campaigns, overrides, holidays, staffing assumptions and imported history.
 
 import { Dialog } from "../components/dialog.js";
-import { field } from "../components/draft.js";
-import { Checkbox, Field } from "../components/field.js";
-import { confirmAction, showDialog, showForm } from "../components/form-dialogs.js";
-import { plain } from "../components/text.js";
+import { field } from "../components/forms/draft.js";
+import { Checkbox, Field } from "../components/forms/field.js";
+import { confirmAction, showDialog, showForm } from "../components/forms/form-dialogs.js";
+import { plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";
@@ -19,7 +19,7 @@ import { Card } from "./panels.js";
 
 const ENTRIES_MAX = LIMITS["forecasting.ForecastSettings.holidays.items"];
 
-/** @param {Inputs} inputs @param {{title: string, description: string, wide?: boolean, fields: import("../components/draft.js").FieldSpec[]}} form */
+/** @param {Inputs} inputs @param {{title: string, description: string, wide?: boolean, fields: import("../components/forms/draft.js").FieldSpec[]}} form */
 function edit({ queue, stored, reload }, form) {
   /** @param {forecasting.ForecastSettings | undefined} values */
   async function submit(values) {

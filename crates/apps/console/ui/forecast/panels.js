@@ -4,7 +4,7 @@ import { setQuery } from "../app/router.js";
 import { Chart } from "../components/chart.js";
 import { ExportButton } from "../components/export.js";
 import { MeasureLink } from "../components/measure-link.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { number, percent, stopwatch } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { dayName } from "./dates.js";

@@ -9,7 +9,7 @@ import { playNotes, startAudio } from "../lib/sound.js";
 import { statusLabel } from "./catalog.js";
 import { t } from "./messages.js";
 import { isInboxShown, isOpenItem, minePath, viewPath } from "./paths.js";
-import { saved } from "./saved.js";
+import { saved } from "./thread/saved.js";
 import {
   customerName,
   excerpt,

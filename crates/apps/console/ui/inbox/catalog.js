@@ -1,6 +1,6 @@
 // The lists from which the agent chooses: not-ready reasons, dispositions, canned replies, macros and signatures.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { readable } from "../lib/names.js";
 import { signal } from "../lib/preact.js";
@@ -20,7 +20,7 @@ export const signatures = signal(/** @type {tickets.GetSignatureResponse | undef
 /**
  * Loads the lists and the tickets' settings again. A failure keeps the old ones. A part that the first call lacks is read
  * by itself.
- * @throws {import("../lib/connect.js").ApiError}
+ * @throws {import("../lib/api/connect.js").ApiError}
  */
 export async function refreshLists() {
   const parts = await connection.call("InboxPageService/GetInboxSettings", {}, { patienceMs: 0 }).catch(() => {});

@@ -1,9 +1,9 @@
 // Choosing a colleague, a queue or a site.
 
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection, sleep } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { queueName, siteName, teamName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
@@ -58,7 +58,7 @@ const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResp
 
 /**
  * Rewords the refusal of a transfer to a site, which describes a single agent there.
- * @param {import("../lib/connect.js").ApiError} error @param {Target | undefined} site Undefined for any other target.
+ * @param {import("../lib/api/connect.js").ApiError} error @param {Target | undefined} site Undefined for any other target.
  */
 export function explainedForSite(error, site) {
   if (site && error.reason.startsWith("AGENT_")) error.message = t("noneAtSite", { site: site.name });

@@ -1,13 +1,13 @@
 // The conversations in which a colleague has mentioned the user, or consults them.
 
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { computed, signal } from "../lib/preact.js";
 import { alertColleague } from "./alerts.js";
 
 export const invitations = signal(/** @type {desk.InboxItem[]} */ ([]));
 /** The cells that the last read did not reach, or why it failed. */
 export const invitationProblem = signal(
-  /** @type {{cells: string[], error?: import("../lib/connect.js").ApiError}} */ ({ cells: [] }),
+  /** @type {{cells: string[], error?: import("../lib/api/connect.js").ApiError}} */ ({ cells: [] }),
 );
 /** The number of open consultations and unread mentions. */
 export const invitationCount = computed(() => invitations.value.filter(needsAttention).length);
@@ -26,7 +26,7 @@ export function needsAttention(item) {
   return isConsultation(item) || !item.read;
 }
 
-/** @throws {import("../lib/connect.js").ApiError} */
+/** @throws {import("../lib/api/connect.js").ApiError} */
 export async function loadInvitations() {
   const { items, missingCells } = await connection.call("DeskService/ListInbox", {}).catch((error) => {
     invitationProblem.value = { cells: [], error };

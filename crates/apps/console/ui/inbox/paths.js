@@ -2,7 +2,7 @@
 
 import { navigate, route } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { draftKey } from "./saved.js";
+import { draftKey } from "./thread/saved.js";
 
 /** The ID under which a new mail is written. */
 export const NEW_MAIL = "new";

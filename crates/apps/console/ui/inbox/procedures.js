@@ -1,14 +1,14 @@
 // Runs a procedure for the open ticket, in four dialogs: the choice, its values, their review and the result.
 
 import { Dialog } from "../components/dialog.js";
-import { field, named } from "../components/draft.js";
-import { Checkbox } from "../components/field.js";
-import { Copyable, showDialog, showForm } from "../components/form-dialogs.js";
+import { field, named } from "../components/forms/draft.js";
+import { Checkbox } from "../components/forms/field.js";
+import { Copyable, showDialog, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { readable } from "../lib/names.js";
 import { html } from "../lib/preact.js";

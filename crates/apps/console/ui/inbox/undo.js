@@ -4,7 +4,7 @@
 
 import { navigate } from "../app/router.js";
 import { toast, toastError } from "../components/toast.js";
-import { ApiError } from "../lib/connect.js";
+import { ApiError } from "../lib/api/connect.js";
 import { signal } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { isOpenItem, itemPath } from "./paths.js";

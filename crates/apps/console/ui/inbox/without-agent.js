@@ -1,12 +1,12 @@
 // Alerts supervisors to the tickets that no agent can see.
 
 import { icon } from "../components/icon.js";
-import { plain } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
-import { t } from "./channel-messages.js";
+import { t } from "./channels/channel-messages.js";
 import { viewPath } from "./paths.js";
 
 const INTERVAL_MS = 60_000;

@@ -1,14 +1,14 @@
 // The customers that an incident affected, and the one follow-up that they receive afterward.
 
-import { field } from "../components/draft.js";
-import { showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
-import { textsField } from "../components/languages.js";
+import { textsField } from "../components/forms/languages.js";
 import { badge, list, usePages } from "../components/list.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { addressText } from "../customers/summary.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { accountName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

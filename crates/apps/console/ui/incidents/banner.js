@@ -1,7 +1,7 @@
 // The approved scripts of the open incidents, pinned above a conversation in the inbox.
 
 import { icon } from "../components/icon.js";
-import { MessageText } from "../components/text.js";
+import { MessageText } from "../components/text/text.js";
 import { matchLanguage, stripBidiControls } from "../lib/i18n.js";
 import { html, useId, useState } from "../lib/preact.js";
 import { deskIncidents } from "./feed.js";

@@ -1,7 +1,7 @@
 // Loads what the screen shows, and keeps it current.
 
 import { allPages } from "../components/list.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { useEffect } from "../lib/preact.js";
 import { canManage, worstFirst } from "./model.js";

@@ -1,14 +1,14 @@
 // One incident: its state and next step, its facts, notice and playbook, and the tabs with the rest.
 
 import { route, setQuery } from "../app/router.js";
-import { field } from "../components/draft.js";
-import { showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
 import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { MessageText, plain } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { MessageText, plain } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { accountName, queueName, siteName, userName } from "../lib/names.js";

@@ -4,7 +4,7 @@ import { onTopic } from "../app/changes.js";
 import { route } from "../app/router.js";
 import { me } from "../app/session.js";
 import { toast } from "../components/toast.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { signal } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { isReported, isResponder, titleOf } from "./model.js";

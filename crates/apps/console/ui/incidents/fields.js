@@ -1,13 +1,13 @@
 // The fields of the form that opens, reports, confirms and edits an incident.
 
-import { field, named, valueAt } from "../components/draft.js";
+import { field, named, valueAt } from "../components/forms/draft.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { accountName, optionsFor, queueName, siteName } from "../lib/names.js";
 import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { KINDS, SEVERITIES } from "./model.js";
 
-/** @typedef {import("../components/draft.js").Option} Option */
+/** @typedef {import("../components/forms/draft.js").Option} Option */
 /**
  * The details, with a notice that is kept while it is switched off.
  * @typedef {incidents.IncidentDetails & {hasNotice: boolean}} Values

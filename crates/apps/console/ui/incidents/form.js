@@ -2,15 +2,15 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
-import { field, useDraft } from "../components/draft.js";
-import { Field } from "../components/field.js";
-import { Controls } from "../components/form-controls.js";
+import { field, useDraft } from "../components/forms/draft.js";
+import { Field } from "../components/forms/field.js";
+import { Controls } from "../components/forms/form-controls.js";
 import { t as common } from "../components/messages.js";
-import { LanguageSelect } from "../components/languages.js";
+import { LanguageSelect } from "../components/forms/languages.js";
 import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { userName } from "../lib/names.js";
@@ -34,7 +34,7 @@ import { Card, listLink } from "./parts.js";
 import { NoticePreview } from "./preview.js";
 
 /** @typedef {import("./fields.js").Values} Values */
-/** @typedef {import("../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../components/forms/draft.js").FieldSpec} FieldSpec */
 
 /** A supervisor with limits starts with a scope that they may set. @param {incidents.Incident} [incident] @returns {Values} */
 function initialValues(incident) {
@@ -57,7 +57,7 @@ function submitLabel(details, incident) {
 
 /**
  * Lists supervisors and admins, and finds any other colleague by name.
- * @param {{spec: FieldSpec, draft: import("../components/draft.js").Draft}} props
+ * @param {{spec: FieldSpec, draft: import("../components/forms/draft.js").Draft}} props
  */
 function Responders({ spec, draft }) {
   const [search, setSearch] = useState("");

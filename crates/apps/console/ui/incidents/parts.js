@@ -1,8 +1,8 @@
 // The small pieces that several of the screen's pages share.
 
 import { badge } from "../components/list.js";
-import { ApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { userName } from "../lib/names.js";
 import { html, useId } from "../lib/preact.js";

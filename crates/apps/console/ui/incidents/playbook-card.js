@@ -1,12 +1,12 @@
 // An incident's playbook: what is in effect, and the dialogs that apply and undo it.
 
 import { Dialog } from "../components/dialog.js";
-import { named } from "../components/draft.js";
-import { Select } from "../components/field.js";
-import { showDialog, showForm } from "../components/form-dialogs.js";
+import { named } from "../components/forms/draft.js";
+import { Select } from "../components/forms/field.js";
+import { showDialog, showForm } from "../components/forms/form-dialogs.js";
 import { whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { loadPlaybooks } from "./data.js";

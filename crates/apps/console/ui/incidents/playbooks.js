@@ -1,17 +1,17 @@
 // The list of playbooks, and their editor.
 
 import { Dialog } from "../components/dialog.js";
-import { field, useDraft } from "../components/draft.js";
-import { Controls } from "../components/form-controls.js";
-import { confirmAction, showDialog } from "../components/form-dialogs.js";
+import { field, useDraft } from "../components/forms/draft.js";
+import { Controls } from "../components/forms/form-controls.js";
+import { confirmAction, showDialog } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page } from "../components/page.js";
 import { Empty, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { queueName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";

@@ -1,6 +1,6 @@
 // An incident's notice as customers see it, in a language of the user's choice.
 
-import { LanguageSelect } from "../components/languages.js";
+import { LanguageSelect } from "../components/forms/languages.js";
 import { Notice } from "../components/notice.js";
 import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES, loadTexts } from "../lib/i18n.js";

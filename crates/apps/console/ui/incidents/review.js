@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
-import { saveFile } from "../lib/attachments.js";
-import { connection } from "../lib/connection.js";
+import { saveFile } from "../lib/api/attachments.js";
+import { connection } from "../lib/api/connection.js";
 import { duration, number, percent } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";

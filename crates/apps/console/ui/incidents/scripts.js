@@ -1,12 +1,12 @@
 // The versions of an incident's script. Any colleague can propose one, and a supervisor approves it.
 
-import { showForm } from "../components/form-dialogs.js";
+import { showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
-import { textsField } from "../components/languages.js";
+import { textsField } from "../components/forms/languages.js";
 import { badge } from "../components/list.js";
 import { Empty } from "../components/states.js";
-import { MessageText } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { MessageText } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { userName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

@@ -1,10 +1,10 @@
 // An incident's timeline, newest first, below the field for a note.
 
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
-import { MessageText, plain } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { MessageText, plain } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { userName, withNames } from "../lib/names.js";

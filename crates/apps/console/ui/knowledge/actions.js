@@ -2,12 +2,12 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { toast, toastError } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { LANGUAGES, staffLanguages } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";

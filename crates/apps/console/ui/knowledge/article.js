@@ -2,13 +2,13 @@
 
 import { route } from "../app/router.js";
 import { icon } from "../components/icon.js";
-import { Markup } from "../components/markup.js";
+import { Markup } from "../components/text/markup.js";
 import { t as common } from "../components/messages.js";
 import { Page } from "../components/page.js";
 import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
-import { MessageText, plain } from "../components/text.js";
+import { MessageText, plain } from "../components/text/text.js";
 import { languageName } from "../inbox/conversation/summary.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";

@@ -1,11 +1,11 @@
 // The editor's Markdown field, with image upload, and its preview.
 
 import { icon } from "../components/icon.js";
-import { Markup } from "../components/markup.js";
+import { Markup } from "../components/text/markup.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { ApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection } from "../lib/api/connection.js";
 import { html, useId, useRef } from "../lib/preact.js";
 import { LIMITS, LISTS } from "../lib/server.js";
 import { hasMarkers } from "./draft.js";

@@ -4,7 +4,7 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
-import { newId } from "../lib/connection.js";
+import { newId } from "../lib/api/connection.js";
 import { language, matchLanguage } from "../lib/i18n.js";
 import { load, save } from "../lib/storage.js";
 import { merge } from "../settings/routing/diff.js";

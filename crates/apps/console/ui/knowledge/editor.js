@@ -1,16 +1,16 @@
 // The form that writes a new article or changes an existing one.
 
 import { navigate } from "../app/router.js";
-import { Checkbox, Field } from "../components/field.js";
-import { confirmAction } from "../components/form-dialogs.js";
+import { Checkbox, Field } from "../components/forms/field.js";
+import { confirmAction } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { languageName } from "../inbox/conversation/summary.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html, useId, useMemo, useSignal, useState } from "../lib/preact.js";

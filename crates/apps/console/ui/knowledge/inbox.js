@@ -3,11 +3,11 @@
 // Invariant: only the published version of a public article can be inserted.
 
 import { icon } from "../components/icon.js";
-import { Markup } from "../components/markup.js";
-import { plain } from "../components/text.js";
+import { Markup } from "../components/text/markup.js";
+import { plain } from "../components/text/text.js";
 import { Section, sectionBody } from "../inbox/conversation/section.js";
 import { excerpt } from "../inbox/agent/work.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html, signal, useRef, useState } from "../lib/preact.js";

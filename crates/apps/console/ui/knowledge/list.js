@@ -3,13 +3,13 @@
 import { route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { AddressWarning } from "../cluster/address-warning.js";
-import { Select } from "../components/field.js";
+import { Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { list, usePages } from "../components/list.js";
 import { Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { languageName } from "../inbox/conversation/summary.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { language as pageLanguage, stripBidiControls } from "../lib/i18n.js";

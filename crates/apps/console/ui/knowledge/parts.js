@@ -2,7 +2,7 @@
 
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
-import { connection, sleep } from "../lib/connection.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";

@@ -1,14 +1,14 @@
 // What customers asked without getting an answer, in groups that an editor turns into an article or sample questions.
 
 import { Dialog } from "../components/dialog.js";
-import { Select } from "../components/field.js";
-import { confirmAction } from "../components/form-dialogs.js";
+import { Select } from "../components/forms/field.js";
+import { confirmAction } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { list } from "../components/list.js";
 import { Page } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";

@@ -1,6 +1,6 @@
 // Saves text as a file in the browser's downloads.
 
-import { saveFile } from "./attachments.js";
+import { saveFile } from "./api/attachments.js";
 
 /** Saves CSV text with a byte order mark, without which spreadsheets misread UTF-8. @param {string} csv @param {string} name */
 export function saveCsv(csv, name) {

@@ -1,7 +1,7 @@
 // Hooks for loading data and running actions.
 
-import { ApiError } from "./connect.js";
-import { sleep } from "./connection.js";
+import { ApiError } from "./api/connect.js";
+import { sleep } from "./api/connection.js";
 import { useEffect, useRef, useState } from "./preact.js";
 
 export { isSendKey } from "./send-key.js";

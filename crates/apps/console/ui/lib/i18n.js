@@ -3,8 +3,8 @@
 //
 // Invariant: `language` changes only after that language's texts have arrived.
 
-import { ApiError } from "./connect.js";
-import { pageServer } from "./connection.js";
+import { ApiError } from "./api/connect.js";
+import { pageServer } from "./api/connection.js";
 import { computed, signal } from "./preact.js";
 
 /** @typedef {Record<string, string | number>} Values */

@@ -3,10 +3,10 @@
 // Invariant: a name is looked up when it is shown and never stored with what refers to it, so a rename applies to the
 // history too. A component that looks one up renders again when it changes.
 
-import { connection, newId } from "./connection.js";
+import { connection, newId } from "./api/connection.js";
 import { language, stripBidiControls } from "./i18n.js";
 import { signal } from "./preact.js";
-import { folded } from "./words.js";
+import { folded } from "./text/words.js";
 
 /** @typedef {"queue" | "skill" | "account" | "hours"} StoredKind The kinds whose names `saveName` changes. */
 /** @typedef {StoredKind | "site" | "agent" | "user" | "cell"} Kind */
@@ -24,7 +24,7 @@ export function setNames(all) {
   entries.value = new Map(all.map((entry) => [`${entry.kind}/${entry.id}`, entry]));
 }
 
-/** Loads the names again. A failure keeps the old ones. @throws {import("./connect.js").ApiError} */
+/** Loads the names again. A failure keeps the old ones. @throws {import("./api/connect.js").ApiError} */
 export async function refreshNames() {
   const { names } = await connection.call("ConsoleService/ListNames", {});
   setNames(names.map((entry) => ({ ...entry, kind: entry.kind.replace("NAME_KIND_", "").toLowerCase() })));

@@ -1,6 +1,6 @@
 // Short tones, which need no audio file.
 
-import { sleep } from "./connection.js";
+import { sleep } from "./api/connection.js";
 
 const NOTE_SECONDS = 0.14;
 /** A browser that blocks the audio output never answers the request to start it. */

@@ -3,8 +3,8 @@
 // The offer is complete, so signaling is one request. Invariant: a link that has closed holds no microphone.
 
 import { signal } from "../vendor/signals-core.js";
-import { ApiError } from "./connect.js";
-import { sleep } from "./connection.js";
+import { ApiError } from "./api/connect.js";
+import { sleep } from "./api/connection.js";
 
 /** The reasons of the `ApiError`s that come from the browser. The page words them. */
 const AUDIO_PROBLEMS = /** @type {const} */ ([

@@ -1,7 +1,7 @@
 // The calls of a conversation that is reviewed, with their recordings and transcripts.
 
 import { ErrorBanner } from "../components/states.js";
-import { NoteRow } from "../components/transcript-rows.js";
+import { NoteRow } from "../components/transcript/transcript-rows.js";
 import { isMissing } from "../inbox/ticket/data.js";
 import { t as tickets } from "../inbox/ticket/messages.js";
 import { useTicketPage } from "../inbox/ticket/page.js";

@@ -2,14 +2,14 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { Select } from "../components/field.js";
+import { Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { list, usePages } from "../components/list.js";
 import { DefinitionsLink } from "../components/measure-link.js";
 import { Tabs } from "../components/menu.js";
 import { Page, PageScreen } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { queueName } from "../lib/names.js";

@@ -1,23 +1,23 @@
 // One review: the transcript with comments on single messages, beside the scorecard.
 
 import { hasRole, me } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { Field } from "../components/field.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { Field } from "../components/forms/field.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { MessageText, plain } from "../components/text.js";
+import { MessageText, plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
-import { Transcript } from "../components/transcript.js";
+import { Transcript } from "../components/transcript/transcript.js";
 import { CallHistory } from "./calls.js";
 import { readPages } from "../inbox/conversation/reader.js";
 import { Score } from "../inbox/conversation/summary.js";
 import { useCalls } from "../inbox/voice/cards.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
 import { articleLanguage, startArticle } from "../knowledge/draft.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { queueName } from "../lib/names.js";

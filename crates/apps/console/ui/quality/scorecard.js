@@ -3,7 +3,7 @@
 import { ExportButton } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { badge } from "../components/list.js";
-import { MessageText, plain } from "../components/text.js";
+import { MessageText, plain } from "../components/text/text.js";
 import { UNKNOWN, dateTime, number, percent } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

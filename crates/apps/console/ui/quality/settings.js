@@ -1,11 +1,11 @@
 // The scorecard forms, the sampling rules and the deadlines.
 
-import { field } from "../components/draft.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { list } from "../components/list.js";
 import { AddButton, Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { optionsFor, queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

@@ -2,9 +2,9 @@
 
 import { fact, localTime } from "../inbox/conversation/facts.js";
 import { Section } from "../inbox/conversation/section.js";
-import { useRead } from "../inbox/reads.js";
+import { useRead } from "../inbox/thread/reads.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useChange, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

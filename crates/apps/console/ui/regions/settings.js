@@ -2,15 +2,15 @@
 
 import { t as app } from "../app/messages.js";
 import { navigate } from "../app/router.js";
-import { field, named } from "../components/draft.js";
-import { confirmAction } from "../components/form-dialogs.js";
+import { field, named } from "../components/forms/draft.js";
+import { confirmAction } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { Page, PageSection, RevisionForm } from "../components/page.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { UNKNOWN, dateTime, number, stopwatch } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";

@@ -2,10 +2,10 @@
 
 import { setQuery } from "../app/router.js";
 import { Dialog } from "../components/dialog.js";
-import { Field, Select } from "../components/field.js";
+import { Field, Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { whenLoaded } from "../components/states.js";
-import { HISTORY_CALL, connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { keyText } from "./labels.js";

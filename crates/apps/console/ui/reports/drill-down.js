@@ -6,7 +6,7 @@ import { ExportButton, toSheet } from "../components/export.js";
 import { usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
-import { HISTORY_CALL, connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/api/connection.js";
 import { UNKNOWN, dateTime } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { GapBanners } from "./gaps.js";

@@ -2,14 +2,14 @@
 
 import { t as app } from "../app/messages.js";
 import { setQuery } from "../app/router.js";
-import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
+import { CurrentDialog, showDialog } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { DefinitionsLink } from "../components/measure-link.js";
 import { Tabs } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { HISTORY_CALL, connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/api/connection.js";
 import { saveCsv } from "../lib/download.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { cellNames } from "../lib/names.js";

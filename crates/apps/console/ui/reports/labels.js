@@ -1,7 +1,7 @@
 // How measures, values, groups and intervals are written.
 
 import { dispositionName } from "../inbox/catalog.js";
-import { channelTypeName } from "../inbox/channels.js";
+import { channelTypeName } from "../inbox/channels/channels.js";
 import { UNKNOWN, dateTime, number, percent, stopwatch, time } from "../lib/format.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { fieldName, siteName } from "../lib/names.js";

@@ -2,7 +2,7 @@
 
 import { setQuery } from "../app/router.js";
 import { Chart } from "../components/chart.js";
-import { Checkbox } from "../components/field.js";
+import { Checkbox } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { MeasureLink } from "../components/measure-link.js";
 import { t as common } from "../components/messages.js";

@@ -1,7 +1,7 @@
 // The report that the address describes, and the API's query for it.
 
 import { route, setQuery } from "../app/router.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { DAY_MS, addDays } from "../lib/dates.js";
 import { shortNames } from "../lib/lists.js";
 import { LISTS } from "../lib/server.js";

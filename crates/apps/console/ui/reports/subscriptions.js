@@ -1,16 +1,16 @@
 // The reports that are sent by email.
 
 import { AddressWarning } from "../cluster/address-warning.js";
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { ExportButton } from "../components/export.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
 import { whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { accountName, optionsFor } from "../lib/names.js";
@@ -48,7 +48,10 @@ function edit({ subscriptions, emailAccounts, suggestedAccount }, view, reload, 
         kind: "number",
         attributes: { required: true, min: 0, max: 23 },
       }),
-      field("account", t("sender"), { options: optionsFor(emailAccounts, accountName), attributes: { required: true } }),
+      field("account", t("sender"), {
+        options: optionsFor(emailAccounts, accountName),
+        attributes: { required: true },
+      }),
       field("recipients", t("recipients"), {
         kind: "lines",
         hint: shared("onePerLine"),

@@ -3,7 +3,7 @@
 // Invariants: the link leaves the address bar before any request. The link and the access are stored only for this
 // tab. The browser keeps just the request ID, with which it alone can open the same link again until that expires.
 
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { load, save } from "../lib/storage.js";
 
 /** @typedef {{token?: string, access?: channels.RedeemResumeLinkResponse}} Visit */
@@ -24,7 +24,7 @@ function takeVisit() {
 const visit = takeVisit();
 let attempt = load(ATTEMPT_KEY, { ending: "", requestId: "" });
 
-/** Returns access to the conversation, or undefined if there is no link. @throws {import("../lib/connect.js").ApiError} */
+/** Returns access to the conversation, or undefined if there is no link. @throws {import("../lib/api/connect.js").ApiError} */
 export async function redeem() {
   const { token, access } = visit;
   if (access || !token) return access;

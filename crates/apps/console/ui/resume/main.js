@@ -1,11 +1,11 @@
 // The page that a resume link opens: the widget's chat for one conversation, or the reason why the link does not work.
 
-import { toApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { toApiError } from "../lib/api/connect.js";
+import { connection } from "../lib/api/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { effect, html, render, signal } from "../lib/preact.js";
 import { Chat } from "../widget/chat.js";
-import { startResumedSession } from "../widget/extras/resumed.js";
+import { startResumedSession } from "../widget/extras/offers/resumed.js";
 import { t as widgetText } from "../widget/messages.js";
 import { applyAppearance, hostLanguages, icon, loadExtras, widget } from "../widget/parts.js";
 import { isIdentityRefused, session } from "../widget/session.js";

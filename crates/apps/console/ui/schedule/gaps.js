@@ -3,10 +3,10 @@
 import { ExportButton, toSheet } from "../components/export.js";
 import { MeasureLink } from "../components/measure-link.js";
 import { Empty } from "../components/states.js";
-import { Avatar } from "../components/text.js";
+import { Avatar } from "../components/text/text.js";
 import { toast, toastError } from "../components/toast.js";
 import { t as incidents } from "../incidents/messages.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime, duration, percent } from "../lib/format.js";
 import { queueName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";

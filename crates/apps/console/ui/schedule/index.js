@@ -2,14 +2,14 @@
 
 import { navigate, route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { field } from "../components/draft.js";
-import { CurrentDialog, confirmAction, showForm } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { CurrentDialog, confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu, Tabs } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
 import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { addDays } from "../lib/dates.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";

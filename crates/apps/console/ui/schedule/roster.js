@@ -1,14 +1,14 @@
 // The table of agents and days, and the form that changes a shift.
 
 import { setQuery } from "../app/router.js";
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { ExportButton, toSheet } from "../components/export.js";
-import { showForm } from "../components/form-dialogs.js";
+import { showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Empty } from "../components/states.js";
-import { Avatar, plain } from "../components/text.js";
+import { Avatar, plain } from "../components/text/text.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { html } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";

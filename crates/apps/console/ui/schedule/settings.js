@@ -1,9 +1,9 @@
 // The form for working-time rules, shift templates and contracts.
 
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { agentName, idFor, idsOf, optionsFor, siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
@@ -11,7 +11,7 @@ import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { toClock, toMinute } from "./week.js";
 
-/** @typedef {import("../components/editable-rows.js").Row} Row */
+/** @typedef {import("../components/forms/editable-rows.js").Row} Row */
 /** The settings with their lists as rows of text. @typedef {{rules?: workforce.WorkingTimeRules, advisory: boolean, templates: Row[], contracts: Row[]}} Form */
 
 const RULES = /** @type {const} */ ([
@@ -106,7 +106,7 @@ function groups() {
     { key: "breaks", label: t("breaks"), share: 3, attributes: { pattern: String.raw`\s*(${BREAK}[\s,]*)*` } },
     { key: "sites", label: t("sites") },
   ];
-  /** @type {import("../components/editable-rows.js").RowColumn[]} */
+  /** @type {import("../components/forms/editable-rows.js").RowColumn[]} */
   const contracts = [
     { key: "agent", label: t("agent"), options: optionsFor(["", ...idsOf("agent")], agentName), attributes: required },
     { key: "min", label: t("minWeeklyHours"), attributes: whole },

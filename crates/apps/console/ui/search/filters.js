@@ -2,9 +2,9 @@
 
 import { setQuery } from "../app/router.js";
 import { Dialog } from "../components/dialog.js";
-import { Field, Select } from "../components/field.js";
+import { Field, Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { Picker } from "../customers/merge.js";
 import { profileName } from "../customers/summary.js";
 import { STATUSES, UNASSIGNED, enumOptions, staffOptions } from "../inbox/ticket/fields.js";

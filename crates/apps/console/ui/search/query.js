@@ -1,7 +1,7 @@
 // How typed text becomes a query, and which labels it matches.
 
 import { LIMITS } from "../lib/server.js";
-import { folded, hasWords } from "../lib/words.js";
+import { folded, hasWords } from "../lib/text/words.js";
 
 /** The longest query that every service accepts, in UTF-8 bytes. */
 export const QUERY_BYTES_MAX = LIMITS["customers.SearchCustomersRequest.query.bytes"];

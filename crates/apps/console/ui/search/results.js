@@ -3,12 +3,12 @@
 import { ExportButton, toSheet } from "../components/export.js";
 import { t as common } from "../components/messages.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { languageName } from "../inbox/conversation/summary.js";
 import { Match, loadSheet as customerSheet } from "../customers/search.js";
 import { profilePath } from "../customers/summary.js";
 import { t as knowledge } from "../knowledge/messages.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

@@ -1,12 +1,12 @@
 // The API keys with which programs authenticate.
 
-import { field, named } from "../components/draft.js";
-import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
+import { field, named } from "../components/forms/draft.js";
+import { confirmAction, showForm, showSecret } from "../components/forms/form-dialogs.js";
 import { allPages, badge, list } from "../components/list.js";
 import { AddButton, PageSection } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { DAY_MS } from "../lib/dates.js";
 import { dateTime, duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -18,7 +18,7 @@ import { warnOfUnconfirmed } from "./unconfirmed.js";
 
 /** @param {() => void} reload */
 function createKey(reload) {
-  /** @type {import("../components/draft.js").Option[]} */
+  /** @type {import("../components/forms/draft.js").Option[]} */
   const lifetimes = [7, 30, 90, 365].map((days) => [String(days * DAY_MS), duration(days * DAY_MS, "long")]);
   showForm({
     title: t("createKey"),

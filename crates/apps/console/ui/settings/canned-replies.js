@@ -1,13 +1,13 @@
 // Personal and shared canned replies.
 
 import { hasRole } from "../app/session.js";
-import { confirmAction, showDialog } from "../components/form-dialogs.js";
+import { confirmAction, showDialog } from "../components/forms/form-dialogs.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { stripFormatting } from "../components/text.js";
-import { connection, newId } from "../lib/connection.js";
+import { stripFormatting } from "../components/text/text.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { CannedReplyDialog, loadReplies } from "./canned-reply-dialog.js";

@@ -2,20 +2,20 @@
 
 import { hasRole } from "../app/session.js";
 import { Dialog } from "../components/dialog.js";
-import { field, useDraft } from "../components/draft.js";
-import { Controls } from "../components/form-controls.js";
+import { field, useDraft } from "../components/forms/draft.js";
+import { Controls } from "../components/forms/form-controls.js";
 import { icon } from "../components/icon.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { cannedFile } from "../inbox/composer/canned.js";
-import { fromChatText } from "../inbox/composer/chat-text.js";
-import { AttachButton } from "../inbox/composer/draft-files.js";
-import { showStoredImage } from "../inbox/composer/editor.js";
-import { inlineImageIds, toMailHtml } from "../inbox/composer/mail.js";
-import { contentOf, problemText } from "../inbox/composer/uploads.js";
+import { fromChatText } from "../inbox/composer/editor/chat-text.js";
+import { AttachButton } from "../inbox/composer/draft/draft-files.js";
+import { showStoredImage } from "../inbox/composer/editor/editor.js";
+import { inlineImageIds, toMailHtml } from "../inbox/composer/mail/mail.js";
+import { contentOf, problemText } from "../inbox/composer/draft/uploads.js";
 import { t as inbox } from "../inbox/messages.js";
-import { isImage, uploadSigned } from "../lib/attachments.js";
-import { ApiError, toApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { isImage, uploadSigned } from "../lib/api/attachments.js";
+import { ApiError, toApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { FormattedField } from "./formatted-field.js";
@@ -43,7 +43,7 @@ function useReplyFiles(reply, handle) {
         .load()
         .then((content) => showStoredImage(file.id, content), reportFor(file.name));
   }, []);
-  /** @param {import("../inbox/composer/uploads.js").Source} source @param {boolean} wantsInline */
+  /** @param {import("../inbox/composer/draft/uploads.js").Source} source @param {boolean} wantsInline */
   async function upload(source, wantsInline) {
     const content = await contentOf(source);
     const stored = await uploadSigned((file) => connection.call("DeskService/CreateCannedReplyUpload", file), content);
@@ -51,7 +51,7 @@ function useReplyFiles(reply, handle) {
     if (isInline) handle.current?.showImage?.(stored, content, source);
     setFiles((old) => [...old.filter(({ id }) => id !== stored.id), { id: stored.id, name: stored.name, isInline }]);
   }
-  /** @param {import("../inbox/composer/uploads.js").Source[]} sources @param {boolean} isInline */
+  /** @param {import("../inbox/composer/draft/uploads.js").Source[]} sources @param {boolean} isInline */
   async function add(sources, isInline) {
     setProblem("");
     setUploads((count) => count + 1);

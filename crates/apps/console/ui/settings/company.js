@@ -2,10 +2,10 @@
 
 import { AddressWarning, changePublicAddress, publicUrl } from "../cluster/address-warning.js";
 import { t as cluster } from "../cluster/messages.js";
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { Page, Panel, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

@@ -1,10 +1,10 @@
 // The lists from which agents choose in the inbox.
 
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { PageSection, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { choiceLabel } from "../inbox/catalog.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { deriveId } from "../lib/names.js";
 import { html } from "../lib/preact.js";

@@ -1,7 +1,7 @@
 // The control with which a webhook selects single event types, or whole families such as `ticket.*`.
 
-import { Checkbox, Field } from "../components/field.js";
-import { Group } from "../components/form-controls.js";
+import { Checkbox, Field } from "../components/forms/field.js";
+import { Group } from "../components/forms/form-controls.js";
 import { html, useState } from "../lib/preact.js";
 import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
@@ -33,7 +33,7 @@ function ignoreEnter(event) {
   if (event.key === "Enter") event.preventDefault();
 }
 
-/** @param {import("../components/form-controls.js").ControlProps<string[]>} props */
+/** @param {import("../components/forms/form-controls.js").ControlProps<string[]>} props */
 export function EventTypes({ spec, value, onChange }) {
   const [query, setQuery] = useState("");
   const wanted = query.trim().toLowerCase();

@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { FormatTools } from "../inbox/composer/tools.js";
-import { MailField } from "../inbox/composer/editor.js";
-import { hasOnlyFiles } from "../inbox/composer/paste.js";
+import { MailField } from "../inbox/composer/editor/editor.js";
+import { hasOnlyFiles } from "../inbox/composer/editor/paste.js";
 import { html, useId } from "../lib/preact.js";
 import { t } from "./messages.js";
 

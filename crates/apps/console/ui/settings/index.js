@@ -3,7 +3,7 @@
 import { t as app } from "../app/messages.js";
 import { clickedPath, navigate, route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
-import { CurrentDialog, confirmAction, showDialog } from "../components/form-dialogs.js";
+import { CurrentDialog, confirmAction, showDialog } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Page } from "../components/page.js";

@@ -1,14 +1,14 @@
 // How long each class of data is kept.
 
-import { field, useDraft } from "../components/draft.js";
-import { confirmAction } from "../components/form-dialogs.js";
+import { field, useDraft } from "../components/forms/draft.js";
+import { confirmAction } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Page, PageForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";

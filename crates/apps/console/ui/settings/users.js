@@ -2,17 +2,17 @@
 
 import { t as app } from "../app/messages.js";
 import { navigate } from "../app/router.js";
-import { failureText } from "../components/delivery.js";
-import { field, valueAt } from "../components/draft.js";
-import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { failureText } from "../components/transcript/delivery.js";
+import { field, valueAt } from "../components/forms/draft.js";
+import { confirmAction, showForm } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page, PageSection } from "../components/page.js";
 import { Empty, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { toast, toastError } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { agentName, queueName, siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";

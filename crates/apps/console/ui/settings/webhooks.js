@@ -1,16 +1,16 @@
 // Webhooks and their failed deliveries.
 
 import { navigate } from "../app/router.js";
-import { field } from "../components/draft.js";
-import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
+import { field } from "../components/forms/draft.js";
+import { confirmAction, showForm, showSecret } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list, usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page, PageSection } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";

@@ -1,14 +1,14 @@
 // The form of a website's chat, which is also the step "Add chat to your site".
 
 import { AddressWarning } from "../cluster/address-warning.js";
-import { field, valueAt } from "../components/draft.js";
-import { Controls } from "../components/form-controls.js";
-import { Copyable } from "../components/form-dialogs.js";
+import { field, valueAt } from "../components/forms/draft.js";
+import { Controls } from "../components/forms/form-controls.js";
+import { Copyable } from "../components/forms/form-dialogs.js";
 import { icon } from "../components/icon.js";
-import { LanguageSelect } from "../components/languages.js";
+import { LanguageSelect } from "../components/forms/languages.js";
 import { useRevisionDraft } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../lib/i18n.js";
 import { accountName } from "../lib/names.js";
@@ -23,7 +23,7 @@ import { Questions, Translations } from "./widget/questions.js";
 
 /** @typedef {Input<widget.WidgetSettings> & {queue: string}} Values */
 /** @typedef {{settings: Values, revision: Int64, config: unknown, mailboxes: string[], needsMailbox: boolean}} Loaded */
-/** @typedef {import("../components/draft.js").Draft} Draft */
+/** @typedef {import("../components/forms/draft.js").Draft} Draft */
 /** @typedef {{account?: string, onDone: (account: string) => void, onContinue?: () => void}} FormProps */
 
 const DEFAULT_COLOR = "#4347d9";
@@ -72,12 +72,12 @@ function textFields(tag) {
   };
 }
 
-/** @param {string} account @returns {import("../components/draft.js").Option} */
+/** @param {string} account @returns {import("../components/forms/draft.js").Option} */
 const mailboxOption = (account) => [account, accountName(account)];
 
 /** @param {Loaded} loaded */
 function formFields({ config, mailboxes, needsMailbox }) {
-  /** @type {import("../components/draft.js").Option[]} */
+  /** @type {import("../components/forms/draft.js").Option[]} */
   const corners = [
     [RIGHT, t("right")],
     ["WIDGET_POSITION_LEFT", t("left")],
@@ -144,7 +144,7 @@ function TextsPart({ language, onLanguage, draft }) {
   <//>`;
 }
 
-/** @param {{fields: import("../components/draft.js").FieldSpec[], draft: Draft}} props */
+/** @param {{fields: import("../components/forms/draft.js").FieldSpec[], draft: Draft}} props */
 function HelpCenterPart({ fields, draft }) {
   const link = html`<a class="btn" href="/help" target="_blank" rel="noopener">${icon("external-link")}${t("openHelpCenter")}</a>`;
   return html`<${Part} title=${t("helpCenter")} action=${link}>

@@ -3,7 +3,7 @@
 import { icon } from "../components/icon.js";
 import { Notice } from "../components/notice.js";
 import { Loading } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime, duration, time } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES, language, startTranslation } from "../lib/i18n.js";

@@ -1,7 +1,7 @@
 // The survey as a customer answers it, in the widget and on the page of a link: first the overall score, then the details.
 
-import { Field } from "../components/field.js";
-import { newId } from "../lib/connection.js";
+import { Field } from "../components/forms/field.js";
+import { newId } from "../lib/api/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect, useId, useState } from "../lib/preact.js";
 import { extraIcon } from "../widget/extras/parts.js";

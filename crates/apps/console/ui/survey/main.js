@@ -1,6 +1,6 @@
 // The page that a survey link opens. The token is in the address's fragment, which browsers send to no server.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { loadTexts, matchLanguage, startTranslation } from "../lib/i18n.js";
 import { effect, html, render, signal } from "../lib/preact.js";
 import { t as widgetText } from "../widget/messages.js";

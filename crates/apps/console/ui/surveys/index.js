@@ -1,10 +1,10 @@
 // The supervisor's screen for surveys: the averages, the distribution and the answers. The filters live in the address.
 
 import { route, setQuery } from "../app/router.js";
-import { Checkbox, Select } from "../components/field.js";
+import { Checkbox, Select } from "../components/forms/field.js";
 import { icon } from "../components/icon.js";
 import { DefinitionsLink } from "../components/measure-link.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { DAY_MS } from "../lib/dates.js";
 import { useQuery } from "../lib/hooks.js";
 import { idsOf, optionsFor, queueName } from "../lib/names.js";

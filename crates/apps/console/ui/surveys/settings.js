@@ -1,10 +1,10 @@
 // How a channel account surveys its customers.
 
 import { AddressWarning } from "../cluster/address-warning.js";
-import { field } from "../components/draft.js";
+import { field } from "../components/forms/draft.js";
 import { RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";

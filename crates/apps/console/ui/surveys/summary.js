@@ -2,7 +2,7 @@
 
 import { MeasureLink } from "../components/measure-link.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { UNKNOWN, number, percent } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";

@@ -2,8 +2,8 @@
 
 import { readAllRows } from "../components/export.js";
 import { tokenAfter } from "../components/states.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 
 /** @typedef {{messages: channels.SuspendedMessage[], hasMore: boolean, missingCells: string[]}} Listing */
 

@@ -1,10 +1,10 @@
 // The search for a colleague to write to.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
-import { Avatar, plain } from "../components/text.js";
-import { connection, sleep } from "../lib/connection.js";
+import { Avatar, plain } from "../components/text/text.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { isSendKey, useQuery } from "../lib/hooks.js";
 import { siteName, teamName } from "../lib/names.js";
 import { html, useRef, useState } from "../lib/preact.js";

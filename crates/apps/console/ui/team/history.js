@@ -2,8 +2,8 @@
 
 import { onTopic } from "../app/changes.js";
 import { Refresher } from "../app/refresher.js";
-import { ApiError } from "../lib/connect.js";
-import { connection } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection } from "../lib/api/connection.js";
 import { batch, signal } from "../lib/preact.js";
 import { settle } from "./outbox.js";
 

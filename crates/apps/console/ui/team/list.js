@@ -2,7 +2,7 @@
 
 import { me } from "../app/session.js";
 import { icon } from "../components/icon.js";
-import { Avatar, plain } from "../components/text.js";
+import { Avatar, plain } from "../components/text/text.js";
 import { html, useRef } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { ANNOUNCEMENTS, directUser, roomName, roomPath } from "./rooms.js";

@@ -3,7 +3,7 @@
 import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Empty, errorText } from "../components/states.js";
-import { Avatar, MessageText, plain } from "../components/text.js";
+import { Avatar, MessageText, plain } from "../components/text/text.js";
 import { toastError } from "../components/toast.js";
 import { time } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";

@@ -3,8 +3,8 @@
 // Invariant: a message keeps its request ID through every retry, so it is posted only once.
 
 import { me } from "../app/session.js";
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { effect, signal } from "../lib/preact.js";
 import { load, save, storedSignal } from "../lib/storage.js";
 import { refreshRooms } from "./rooms.js";

@@ -2,8 +2,8 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
-import { plain } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { plain } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { isSendKey, useQuery } from "../lib/hooks.js";
 import { html, useEffect, useMemo, useRef } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";

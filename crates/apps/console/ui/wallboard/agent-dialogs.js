@@ -1,10 +1,10 @@
 // A supervisor's actions on an agent. Each names its effect, and asks for a reason for the audit log.
 
 import { Dialog, ReasonField } from "../components/dialog.js";
-import { Field, Select } from "../components/field.js";
+import { Field, Select } from "../components/forms/field.js";
 import { toast } from "../components/toast.js";
 import { choiceLabel } from "../inbox/catalog.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { skillName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { nameOf } from "./agent-state.js";

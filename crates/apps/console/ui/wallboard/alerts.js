@@ -5,7 +5,7 @@ import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Problem } from "../components/problem.js";
 import { Empty, Loading } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { duration, time } from "../lib/format.js";
 import { queueName, siteName } from "../lib/names.js";
 import { html, useId } from "../lib/preact.js";

@@ -1,7 +1,7 @@
 // The tickets that wait for staff. Each figure leads to them in the inbox.
 
 import { viewPath } from "../inbox/paths.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { UNKNOWN, duration, number } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";

@@ -1,7 +1,7 @@
 // The health of the channels that have an adapter, the phone lines, and the alerts for channels and incidents.
 
 import { hasRole } from "../app/session.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { t as incidentText } from "../incidents/messages.js";
 import { detailsOf, isOpen, pathOf, scopeText, titleOf } from "../incidents/model.js";
 import { isPhoneLine } from "../inbox/voice/softphone.js";

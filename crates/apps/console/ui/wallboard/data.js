@@ -9,7 +9,7 @@ import { isActiveCall } from "../inbox/conversation/summary.js";
 import { listCalls } from "../inbox/voice/cards.js";
 import { isLive } from "../inbox/voice/model.js";
 import { isPhoneLine, softphone } from "../inbox/voice/softphone.js";
-import { connection, sleep } from "../lib/connection.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { useEffect, useState } from "../lib/preact.js";
 

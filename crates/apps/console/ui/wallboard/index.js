@@ -3,7 +3,7 @@
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { useActiveIncidents } from "../incidents/data.js";
 import { WithoutAgentBanner } from "../inbox/without-agent.js";
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { Agents } from "./agents.js";
 import { Alerts } from "./alerts.js";

@@ -4,7 +4,7 @@ import { hasRole } from "../app/session.js";
 import { ExportButton } from "../components/export.js";
 import { icon } from "../components/icon.js";
 import { Empty, Loading } from "../components/states.js";
-import { plain } from "../components/text.js";
+import { plain } from "../components/text/text.js";
 import { UNKNOWN, number, time } from "../lib/format.js";
 import { language } from "../lib/i18n.js";
 import { siteName } from "../lib/names.js";

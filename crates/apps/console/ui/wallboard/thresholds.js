@@ -1,10 +1,10 @@
 // The dialog in which a supervisor sets the alert thresholds.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field } from "../components/forms/field.js";
 import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { LIMITS } from "../lib/server.js";

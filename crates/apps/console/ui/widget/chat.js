@@ -1,6 +1,6 @@
 // The conversation view: its header, the place in the queue, and the composer.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { number } from "../lib/format.js";
 import { isSendKey } from "../lib/send-key.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
@@ -56,7 +56,7 @@ function Place({ summary: { position, waitEstimate, asynchronous } }) {
   </div>`;
 }
 
-/** @param {import("../lib/connect.js").ApiError} error */
+/** @param {import("../lib/api/connect.js").ApiError} error */
 export function refusalText({ reason, metadata }) {
   if (reason === "RATE_LIMITED") return t(metadata.per === "customer" ? "refusedDaily" : "refusedBusy");
   if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");

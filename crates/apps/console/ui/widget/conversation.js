@@ -2,7 +2,7 @@
 //
 // Each tab has its own stream. The tabs share the conversation's ID and the read positions through storage.
 
-import { connection, sleep } from "../lib/connection.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { batch, computed, effect, signal, untracked } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 
@@ -58,7 +58,7 @@ export class Conversation {
   #signal;
   #typingSentMs = 0;
   #typistTimer = 0;
-  /** @type {ReturnType<typeof import("../lib/indicators.js").indicatorSender> | undefined} */
+  /** @type {ReturnType<typeof import("../lib/api/indicators.js").indicatorSender> | undefined} */
   #sendIndicator;
 
   /** @param {string} key The prefix of the storage keys. @param {AbortSignal} signal Ends the session. */
@@ -167,7 +167,7 @@ export class Conversation {
   async #indicate(typing, readSequence) {
     const id = this.id.peek();
     if (!id || this.hasEnded.peek()) return;
-    const module = await import("../lib/indicators.js").catch(() => undefined);
+    const module = await import("../lib/api/indicators.js").catch(() => undefined);
     this.#sendIndicator ??= module?.indicatorSender((indicator) =>
       connection.call("ConversationService/SendIndicator", indicator, { signal: this.#signal, patienceMs: 0 }),
     );

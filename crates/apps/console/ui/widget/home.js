@@ -1,6 +1,6 @@
 // The first view: the greeting, the availability, and the pre-chat form.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 import {

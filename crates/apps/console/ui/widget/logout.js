@@ -2,7 +2,7 @@
 //
 // Invariant: a token stays in the list of pending ones until the cluster has answered, so a later page repeats the call.
 
-import { connection } from "../lib/connection.js";
+import { connection } from "../lib/api/connection.js";
 import { load, save, storedKeys } from "../lib/storage.js";
 
 const PENDING_KEY = "widget.@pendingLogouts";

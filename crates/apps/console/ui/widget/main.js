@@ -1,6 +1,6 @@
 // The entry point of the customer widget: the launcher, and the panel with its two views.
 
-import { connection, sleep } from "../lib/connection.js";
+import { connection, sleep } from "../lib/api/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { computed, effect, html, render, untracked, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { Chat } from "./chat.js";

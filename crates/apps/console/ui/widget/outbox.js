@@ -3,8 +3,8 @@
 // Invariants: one message is in flight at a time, in the order of writing. Every attempt repeats the first one's
 // request, unless that was refused, so a retry never creates a duplicate.
 
-import { ApiError, toApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError, toApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { batch, effect, signal, untracked } from "../lib/preact.js";
 import { load, save } from "../lib/storage.js";
 import { isFromCustomer } from "./conversation.js";

@@ -1,7 +1,7 @@
 // The account's appearance and availability, and the small pieces that several views share.
 
-import { Avatar } from "../components/text.js";
-import { connection } from "../lib/connection.js";
+import { Avatar } from "../components/text/text.js";
+import { connection } from "../lib/api/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { addNamespace, language, stripBidiControls } from "../lib/i18n.js";
 import { h, html, signal } from "../lib/preact.js";

@@ -3,8 +3,8 @@
 // Invariant: everything is stored under a key that names the person, and a session is aborted before the token
 // changes hands. One person therefore never sees or continues another's conversation.
 
-import { ApiError } from "../lib/connect.js";
-import { connection, newId } from "../lib/connection.js";
+import { ApiError } from "../lib/api/connect.js";
+import { connection, newId } from "../lib/api/connection.js";
 import { language, stripBidiControls } from "../lib/i18n.js";
 import { effect, signal } from "../lib/preact.js";
 import { load, save, storedSignal } from "../lib/storage.js";
@@ -74,7 +74,7 @@ export class Session {
     );
     this.draft = signal(load(`${key}.draft`, "", "sessionStorage"));
     this.files = signal(
-      load(`${key}.files`, /** @type {import("./extras/uploads.js").DraftFile[]} */ ([]), "sessionStorage"),
+      load(`${key}.files`, /** @type {import("./extras/files/uploads.js").DraftFile[]} */ ([]), "sessionStorage"),
     );
     this.conversation = new Conversation(key, this.#stop.signal);
     this.outbox = new Outbox(key, this, this.#stop.signal);

@@ -1,6 +1,6 @@
 // The messages and events of the conversation, followed by the messages that are still on their way.
 
-import { MessageText } from "../components/text.js";
+import { MessageText } from "../components/text/text.js";
 import { dateTime, time } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { isFromCustomer } from "./conversation.js";

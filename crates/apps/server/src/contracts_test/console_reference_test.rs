@@ -30,7 +30,7 @@ fn lists_and_limits_of_the_console_are_current() {
     }
     let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/ui");
     // The widget uploads files too, and must not load the console's whole table for that.
-    for (name, readers) in [("server", ""), ("server-files", "lib/attachments.js")] {
+    for (name, readers) in [("server", ""), ("server-files", "lib/api/attachments.js")] {
         let code = scripts(&pages.join(readers));
         let lists = entries("LISTS", &lists(&pool), &code);
         let limits = entries("LIMITS", &limits(&pool), &code);

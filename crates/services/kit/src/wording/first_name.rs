@@ -1,6 +1,6 @@
 //! Finds the name by which to greet a person.
 //!
-//! The console has the same rules in `lib/first-name.js`. Both are tested with the cases in
+//! The console has the same rules in `lib/text/first-name.js`. Both are tested with the cases in
 //! `tests/data/first-names.json`.
 
 use types::text::is_east_asian;

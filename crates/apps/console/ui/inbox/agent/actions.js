@@ -4,20 +4,20 @@ import { navigate } from "../../app/router.js";
 import { me } from "../../app/session.js";
 import { toast, toastError } from "../../components/toast.js";
 import { t as customers } from "../../customers/messages.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { batch, effect, signal, untracked } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { askForNotifications } from "../alerts.js";
 import { settings } from "../catalog.js";
 import { withinBytes } from "../composer/completion.js";
-import { hasCustomerWrittenAfter, readSequence } from "../composer/crossing.js";
-import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../composer/outbox.js";
+import { hasCustomerWrittenAfter, readSequence } from "../composer/sending/crossing.js";
+import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../composer/sending/outbox.js";
 import { invitations, isConsultation, refreshInvitations } from "../invitations.js";
 import { t } from "../messages.js";
 import { currentView, isOpenItem, itemPath, minePath, openNext } from "../paths.js";
-import { addToDraft, draftKey, forgetDrafts, forgetSaved, hasOutcome, saved, setSaved } from "../saved.js";
-import { mayPassUnseen } from "../seen.js";
+import { addToDraft, draftKey, forgetDrafts, forgetSaved, hasOutcome, saved, setSaved } from "../thread/saved.js";
+import { mayPassUnseen } from "../thread/seen.js";
 import { changeTicket } from "../ticket/data.js";
 import { t as tickets } from "../ticket/messages.js";
 import { offerUndo, undoStatus } from "../undo.js";
@@ -209,7 +209,7 @@ export async function transfer(work, target) {
   void moveOn(work.id);
 }
 
-/** @param {Work} work @param {import("../saved.js").WarmTransfer} warm */
+/** @param {Work} work @param {import("../thread/saved.js").WarmTransfer} warm */
 export function completeWarmTransfer(work, { agent, queue }) {
   return transfer(work, { toAgent: agent, wait: true }).catch((error) => {
     // A colleague who does not serve the conversation's current queue can receive it only through their own.

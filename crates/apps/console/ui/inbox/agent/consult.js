@@ -3,7 +3,7 @@
 import { onTopic } from "../../app/changes.js";
 import { me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { toast, toastError } from "../../components/toast.js";
 import { useAction } from "../../lib/hooks.js";
@@ -11,8 +11,8 @@ import { html, useEffect, useState } from "../../lib/preact.js";
 import { completeWarmTransfer, consult, endConsultation } from "./actions.js";
 import { TargetPicker } from "../directory.js";
 import { t } from "../messages.js";
-import { useReads } from "../reads.js";
-import { saved } from "../saved.js";
+import { useReads } from "../thread/reads.js";
+import { saved } from "../thread/saved.js";
 import { excerpt } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */

@@ -1,7 +1,7 @@
 // The offers, each with its question and its countdown.
 
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toastError } from "../../components/toast.js";
 import { duration, stopwatch } from "../../lib/format.js";
 import { useAction, useTick } from "../../lib/hooks.js";
@@ -9,7 +9,7 @@ import { ariaKeys, keyNames } from "../../lib/keys.js";
 import { queueName, siteName } from "../../lib/names.js";
 import { html, useMemo } from "../../lib/preact.js";
 import { accept, decline } from "./actions.js";
-import { channelName } from "../channels.js";
+import { channelName } from "../channels/channels.js";
 import { isListInUse } from "../list/pointer.js";
 import { t } from "../messages.js";
 import { useActions } from "../shortcuts.js";

@@ -3,7 +3,7 @@
 // Invariant: only heartbeats prove that the site works. They reach the agent's leader, whereas a node that is cut off
 // still answers the connection's probes.
 
-import { unary } from "../../lib/connect.js";
+import { unary } from "../../lib/api/connect.js";
 
 const CHECK_INTERVAL_MS = 15_000;
 const TIMEOUT_MS = 2_000;
@@ -20,7 +20,7 @@ export class OwnSite {
   /** When the site's run of answered heartbeats began. @type {number | undefined} */
   #workingSinceMs;
 
-  /** @param {import("../../lib/connection.js").Connection} connection */
+  /** @param {import("../../lib/api/connection.js").Connection} connection */
   constructor(connection) {
     this.#connection = connection;
   }

@@ -4,10 +4,10 @@
 // stream. Invariant: after a session has ended, only the agent's own action starts another.
 
 import { me } from "../../app/session.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { duration } from "../../lib/format.js";
-import { indicatorSender } from "../../lib/indicators.js";
+import { indicatorSender } from "../../lib/api/indicators.js";
 import { batch, effect, signal, untracked } from "../../lib/preact.js";
 import { load, save, storedSignal } from "../../lib/storage.js";
 import { createTicker } from "./heartbeat.js";

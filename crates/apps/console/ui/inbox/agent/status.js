@@ -3,7 +3,7 @@
 import { me } from "../../app/session.js";
 import { chatLoad } from "../../components/chat-load.js";
 import { Dialog } from "../../components/dialog.js";
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";

@@ -6,7 +6,7 @@
 import { effect, signal } from "../../lib/preact.js";
 import { alertMessage, alertOffer, alertRemoval, alertStatus, alertWarning } from "../alerts.js";
 import { readOn } from "../conversation/reader.js";
-import { draftKey, hasOutcome, keptConversations, saved, setSaved } from "../saved.js";
+import { draftKey, hasOutcome, keptConversations, saved, setSaved } from "../thread/saved.js";
 import { isFromCustomer, stageOf, unanswered } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */

@@ -2,15 +2,15 @@
 
 import { SummaryButton, appended } from "../../assist/drafts.js";
 import { Dialog } from "../../components/dialog.js";
-import { Checkbox, Field } from "../../components/field.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection } from "../../lib/api/connection.js";
 import { html, useState } from "../../lib/preact.js";
 import { consult, transfer } from "./actions.js";
 import { TargetPicker, explainedForSite } from "../directory.js";
 import { t } from "../messages.js";
-import { setSaved } from "../saved.js";
+import { setSaved } from "../thread/saved.js";
 import { excerpt } from "./work.js";
 
 /** @typedef {import("../directory.js").Target} Target */

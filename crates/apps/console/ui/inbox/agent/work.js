@@ -1,10 +1,10 @@
 // A conversation that the agent handles, and what can be derived from it.
 
-import { splitQuote } from "../../components/quote.js";
-import { stripFormatting } from "../../components/text.js";
+import { splitQuote } from "../../components/transcript/quote.js";
+import { stripFormatting } from "../../components/text/text.js";
 import { queueName, userName } from "../../lib/names.js";
 import { t } from "../messages.js";
-import { draftKey, hasDraft, hasOutcome, saved } from "../saved.js";
+import { draftKey, hasDraft, hasOutcome, saved } from "../thread/saved.js";
 import { callerName, phoneOfferKind } from "../voice/labels.js";
 import { t as phone } from "../voice/messages.js";
 import { isPhoneLine } from "../voice/softphone.js";

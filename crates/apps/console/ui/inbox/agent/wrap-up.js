@@ -1,7 +1,7 @@
 // What replaces the composer once the agent can no longer write to the customer.
 
 import { SummaryButton, appended } from "../../assist/drafts.js";
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner } from "../../components/states.js";
 import { useAction } from "../../lib/hooks.js";
@@ -9,8 +9,8 @@ import { html, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
 import { RESOLVED, dismiss, dispositionOf, finishWrapUp, focusRequest } from "./actions.js";
 import { choiceLabel, settings } from "../catalog.js";
 import { t } from "../messages.js";
-import { refusalOf } from "../composer/outbox.js";
-import { draftFiles, saved, setSaved } from "../saved.js";
+import { refusalOf } from "../composer/sending/outbox.js";
+import { draftFiles, saved, setSaved } from "../thread/saved.js";
 import { endText, hasEnded, removalText, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */

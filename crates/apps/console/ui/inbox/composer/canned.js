@@ -1,10 +1,10 @@
 // Inserts a canned reply: with its formatting and pictures into a mail, and as text with attachments anywhere else.
 
-import { fetchSigned } from "../../lib/attachments.js";
-import { connection } from "../../lib/connection.js";
-import { fromChatText } from "./chat-text.js";
-import { escapeHtml } from "./mail.js";
-import { readHtml } from "./paste.js";
+import { fetchSigned } from "../../lib/api/attachments.js";
+import { connection } from "../../lib/api/connection.js";
+import { fromChatText } from "./editor/chat-text.js";
+import { escapeHtml } from "./mail/mail.js";
+import { readHtml } from "./editor/paste.js";
 
 /** Returns a reply's file for a draft, which stores a copy of its own. @param {desk.CannedReply} reply @param {desk.CannedFile} file */
 export function cannedFile({ shortcut, shared }, { id, name }) {

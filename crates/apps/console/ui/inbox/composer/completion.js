@@ -1,6 +1,6 @@
 // The text rules behind canned replies and mentions.
 
-import { firstName, plainName } from "../../lib/first-name.js";
+import { firstName, plainName } from "../../lib/text/first-name.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 
 /**

@@ -5,13 +5,13 @@ import { toast } from "../../components/toast.js";
 import { useChange } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";
-import { toChatText } from "./chat-text.js";
+import { toChatText } from "./editor/chat-text.js";
 import { VARIABLE, triggerAt } from "./completion.js";
-import { hasOnlyFiles, readTransfer } from "./paste.js";
+import { hasOnlyFiles, readTransfer } from "./editor/paste.js";
 
 /** @typedef {import("./completion.js").Trigger} Trigger */
-/** @typedef {import("./paste.js").Loss} Loss */
-/** Adds files to the message, and resolves once each is stored or refused. @typedef {(files: import("./uploads.js").Source[], isInline: boolean) => Promise<unknown>} OnFiles */
+/** @typedef {import("./editor/paste.js").Loss} Loss */
+/** Adds files to the message, and resolves once each is stored or refused. @typedef {(files: import("./draft/uploads.js").Source[], isInline: boolean) => Promise<unknown>} OnFiles */
 /** @typedef {"bold" | "italic" | "code" | "bullets" | "numbers"} Style */
 
 /**
@@ -22,8 +22,8 @@ import { hasOnlyFiles, readTransfer } from "./paste.js";
  * @property {() => string | undefined} selectVariable Selects and returns the first variable that has no value.
  * @property {(style: Style) => void} toggle
  * @property {(url: string) => void} [link]
- * @property {(pasted: import("./paste.js").Pasted, replaced?: Trigger, onFiles?: OnFiles) => void} [insertFormatted]
- * @property {(file: api.Attachment, content: Blob, source: import("./uploads.js").Source) => void} [showImage]
+ * @property {(pasted: import("./editor/paste.js").Pasted, replaced?: Trigger, onFiles?: OnFiles) => void} [insertFormatted]
+ * @property {(file: api.Attachment, content: Blob, source: import("./draft/uploads.js").Source) => void} [showImage]
  */
 
 /**

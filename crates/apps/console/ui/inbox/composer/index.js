@@ -7,49 +7,49 @@ import { useSuggestedReply } from "../../assist/drafts.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
-import { isImage } from "../../lib/attachments.js";
+import { isImage } from "../../lib/api/attachments.js";
 import { isSendKey, useAction } from "../../lib/hooks.js";
 import { shortcutOf } from "../../lib/keys.js";
 import { html, useEffect, useRef, useState } from "../../lib/preact.js";
 import { appendToReply } from "../agent/actions.js";
 import { indicate } from "../agent/session.js";
 import { isOpen, stageOf } from "../agent/work.js";
-import { ReplyLimits } from "../delivery.js";
+import { ReplyLimits } from "../channels/delivery.js";
 import { usesTouch } from "../list/pointer.js";
 import { MacroMenu } from "../macros.js";
 import { t } from "../messages.js";
 import { NEW_MAIL } from "../paths.js";
-import { hasDraft, saved, setDraft } from "../saved.js";
-import { UnseenNotice, hasUnseen, mayPassUnseen } from "../seen.js";
+import { hasDraft, saved, setDraft } from "../thread/saved.js";
+import { UnseenNotice, hasUnseen, mayPassUnseen } from "../thread/seen.js";
 import { useActions } from "../shortcuts.js";
 import { askForSnooze } from "../ticket/dialogs.js";
 import { t as tickets } from "../ticket/messages.js";
 import { t as phone } from "../voice/messages.js";
 import { isPhoneItem } from "../voice/softphone.js";
 import { isOnCall } from "../voice/store.js";
-import { AudienceNotice, askAboutRoute, currentEnvelope, useAudience } from "./audience.js";
-import { isOvertaken, useReplyStart } from "./crossing.js";
-import { DraftFiles, useDroppedFiles } from "./draft-files.js";
-import { MailField, useStoredImages } from "./editor.js";
-import { EnvelopeFields } from "./envelope.js";
+import { AudienceNotice, askAboutRoute, currentEnvelope, useAudience } from "./draft/audience.js";
+import { isOvertaken, useReplyStart } from "./sending/crossing.js";
+import { DraftFiles, useDroppedFiles } from "./draft/draft-files.js";
+import { MailField, useStoredImages } from "./editor/editor.js";
+import { EnvelopeFields } from "./mail/envelope.js";
 import { TextField } from "./field.js";
-import { isWrittenMail, textToHtml } from "./mail.js";
-import { useMode } from "./mode.js";
-import { refusalOf, setRefusal } from "./outbox.js";
-import { hasOnlyFiles } from "./paste.js";
-import { SendButton, WAYS, mailWay } from "./send-button.js";
-import { fetchDraftFile, fileStore, obstacleOf, sendDraft, sendResolution } from "./send.js";
-import { SignaturePreview } from "./signature.js";
+import { isWrittenMail, textToHtml } from "./mail/mail.js";
+import { useMode } from "./draft/mode.js";
+import { refusalOf, setRefusal } from "./sending/outbox.js";
+import { hasOnlyFiles } from "./editor/paste.js";
+import { SendButton, WAYS, mailWay } from "./sending/send-button.js";
+import { fetchDraftFile, fileStore, obstacleOf, sendDraft, sendResolution } from "./sending/send.js";
+import { SignaturePreview } from "./mail/signature.js";
 import { useCompletion } from "./suggestions.js";
-import { SyncNotice } from "./sync.js";
+import { SyncNotice } from "./draft/sync.js";
 import { Tools } from "./tools.js";
-import { attach, problemsOf, uploadsOf } from "./uploads.js";
+import { attach, problemsOf, uploadsOf } from "./draft/uploads.js";
 
 /** How the customer reads a reply. In a chat, Enter sends. `text` is a ticket without a channel. @typedef {"chat" | "mail" | "text"} Medium */
-/** @typedef {import("../saved.js").Mode} Mode */
+/** @typedef {import("../thread/saved.js").Mode} Mode */
 /** @typedef {import("../ticket/page.js").Item} Item */
-/** @typedef {import("./send.js").Draft} Draft */
-/** @typedef {import("./send-button.js").Way} Way */
+/** @typedef {import("./sending/send.js").Draft} Draft */
+/** @typedef {import("./sending/send-button.js").Way} Way */
 /** @typedef {import("./tools.js").HandleRef} HandleRef */
 /** What the user has said in dialogs. `hasAgreed` is about what has crossed the reply. @typedef {{hasAgreed?: boolean, snoozedUntilWallMs?: number}} Answers */
 
@@ -200,13 +200,13 @@ function useFiles(draft, handle) {
     (id, signal) => fetchDraftFile(draft, id, signal),
     (name) => setRefusal(item.id, { mode, text: t("fileExpired", { name }) }),
   );
-  /** @type {import("./uploads.js").Inline} */
+  /** @type {import("./draft/uploads.js").Inline} */
   function inline(stored, content, source) {
     const show = isShown.current && isImage(stored) && handle.current?.showImage;
     if (show) show(stored, content, source);
     return !!show;
   }
-  /** @param {import("./uploads.js").Source[]} files */
+  /** @param {import("./draft/uploads.js").Source[]} files */
   async function add(files, isInline = false) {
     handle.current?.focus();
     const store = item.ticket?.problem ? t("noFilesInProblems") : fileStore(draft);

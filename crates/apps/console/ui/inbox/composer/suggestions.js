@@ -1,8 +1,8 @@
 // The list above the composer that completes `/` to a canned reply and `@` to a colleague.
 
 import { me } from "../../app/session.js";
-import { plain, stripFormatting } from "../../components/text.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { plain, stripFormatting } from "../../components/text/text.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { isSendKey, useQuery } from "../../lib/hooks.js";
 import { mentionOf, siteName, teamName } from "../../lib/names.js";
 import { html, useId, useState } from "../../lib/preact.js";

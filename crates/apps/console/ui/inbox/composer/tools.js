@@ -1,13 +1,13 @@
 // The buttons below the composer's text: formatting, emoji, files, the signature and canned replies.
 
 import { Dialog } from "../../components/dialog.js";
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";
-import { AttachButton } from "./draft-files.js";
+import { AttachButton } from "./draft/draft-files.js";
 import { EmojiPicker } from "./emoji.js";
-import { editSignature } from "./signature.js";
+import { editSignature } from "./mail/signature.js";
 
 /** @typedef {{current: import("./field.js").Handle | undefined}} HandleRef */
 

@@ -2,13 +2,13 @@
 
 import { hasRole, me } from "../../app/session.js";
 import { Dialog, ReasonField } from "../../components/dialog.js";
-import { Checkbox } from "../../components/field.js";
-import { showDialog } from "../../components/form-dialogs.js";
+import { Checkbox } from "../../components/forms/field.js";
+import { showDialog } from "../../components/forms/form-dialogs.js";
 import { toast } from "../../components/toast.js";
 import { TargetPicker, explainedForSite } from "../directory.js";
 import { takeOver } from "../agent/actions.js";
 import { explained } from "../agent/session.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { queueName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
 import { reviewAction } from "../../quality/start.js";
@@ -139,7 +139,7 @@ function ActionDialog({ action: { name, kinds, run }, conversation, onDone, onCl
 
 /**
  * Returns the actions for the bar above a watched conversation.
- * @param {import("../ticket/page.js").Item} item @returns {(import("../header.js").Action | false)[]}
+ * @param {import("../ticket/page.js").Item} item @returns {(import("../thread/header.js").Action | false)[]}
  */
 export function supervisorActions({ ticket, watched }) {
   if (!watched || !hasRole("ROLE_SUPERVISOR")) return [];

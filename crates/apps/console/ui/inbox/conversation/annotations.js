@@ -3,10 +3,10 @@
 import { hasRole, me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner } from "../../components/states.js";
-import { MessageText, plain } from "../../components/text.js";
+import { MessageText, plain } from "../../components/text/text.js";
 import { dispositionName, settings } from "../catalog.js";
-import { useRead } from "../reads.js";
-import { connection, newId } from "../../lib/connection.js";
+import { useRead } from "../thread/reads.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { isSendKey, useAction } from "../../lib/hooks.js";
 import { html, useId, useRef } from "../../lib/preact.js";
 import { t } from "./messages.js";

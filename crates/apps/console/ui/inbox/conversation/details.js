@@ -2,12 +2,12 @@
 
 import { onTopic } from "../../app/changes.js";
 import { navigate } from "../../app/router.js";
-import { Select } from "../../components/field.js";
+import { Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { Tabs } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
-import { copyId } from "../../components/naming.js";
-import { Avatar, MessageText, plain } from "../../components/text.js";
+import { copyId } from "../../components/forms/naming.js";
+import { Avatar, MessageText, plain } from "../../components/text/text.js";
 import { CrmRecords } from "../../customers/crm.js";
 import { OtherContacts } from "../../customers/history.js";
 import { Identities } from "../../customers/identities.js";
@@ -18,9 +18,9 @@ import { useTick } from "../../lib/hooks.js";
 import { accountName, readable } from "../../lib/names.js";
 import { html, signal, useEffect } from "../../lib/preact.js";
 import { RegionCard } from "../../regions/card.js";
-import { isWebOrApp } from "../channels.js";
+import { isWebOrApp } from "../channels/channels.js";
 import { itemPath } from "../paths.js";
-import { useRead, useReads } from "../reads.js";
+import { useRead, useReads } from "../thread/reads.js";
 import { unverifiedBadge } from "../voice/labels.js";
 import { isPhoneLine } from "../voice/softphone.js";
 import { FoldedTickets } from "../ticket/customer.js";

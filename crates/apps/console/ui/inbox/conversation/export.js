@@ -1,7 +1,7 @@
 // The CSV file of a list of conversations.
 
 import { toSheet } from "../../components/export.js";
-import { channelName } from "../channels.js";
+import { channelName } from "../channels/channels.js";
 import { dateTime } from "../../lib/format.js";
 import { agentName, queueName, siteName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

@@ -1,7 +1,7 @@
 // Lists of labeled values about a customer or a conversation.
 
-import { plain } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
 import { time } from "../../lib/format.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";

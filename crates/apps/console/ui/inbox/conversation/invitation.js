@@ -3,7 +3,7 @@
 import { navigate } from "../../app/router.js";
 import { hasRole, me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
-import { MessageText } from "../../components/text.js";
+import { MessageText } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
 import { endConsultation } from "../agent/actions.js";
 import { invitations, refreshInvitations } from "../invitations.js";

@@ -1,10 +1,10 @@
 // What follows the end of a conversation: the customer's survey, and the notes that staff add later.
 
 import { hasRole } from "../../app/session.js";
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { ErrorBanner } from "../../components/states.js";
-import { MessageText, plain } from "../../components/text.js";
-import { connection, newId } from "../../lib/connection.js";
+import { MessageText, plain } from "../../components/text/text.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/preact.js";

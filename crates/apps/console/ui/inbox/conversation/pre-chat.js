@@ -1,6 +1,6 @@
 // What a visitor entered in the widget's pre-chat form.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";

@@ -1,13 +1,13 @@
 // Follows a conversation's transcript and notes by polling from the last item and note that were read.
 
-import { toApiError } from "../../lib/connect.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { toApiError } from "../../lib/api/connect.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { useEffect, useRef, useState } from "../../lib/preact.js";
 import { pollDelayMs } from "./pace.js";
 import { hasEnded } from "./summary.js";
 
 /** @typedef {{conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[]}} Reading */
-/** @typedef {{id?: string, data?: Reading, error?: import("../../lib/connect.js").ApiError}} State */
+/** @typedef {{id?: string, data?: Reading, error?: import("../../lib/api/connect.js").ApiError}} State */
 
 /** The reasons for which the user may not, or may no longer, see the conversation. */
 const NO_ACCESS = new Set(["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST", "PERMISSION_DENIED", "FIELD_INVALID"]);

@@ -2,8 +2,8 @@
 
 import { icon } from "../../components/icon.js";
 import { whenLoaded } from "../../components/states.js";
-import { Avatar, plain } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
+import { Avatar, plain } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
 import { duration, number, stopwatch } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { agentName, cellName, queueName, siteName } from "../../lib/names.js";

@@ -1,10 +1,10 @@
 // The CSV file of a list of tickets.
 
 import { readAllRows, toSheet } from "../../components/export.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { queueName } from "../../lib/names.js";
-import { channelName } from "../channels.js";
+import { channelName } from "../channels/channels.js";
 import { customerOf, label } from "../ticket/labels.js";
 import { t } from "../ticket/messages.js";
 import { PAGE_SIZE_MAX } from "./listing.js";

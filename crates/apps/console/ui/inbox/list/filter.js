@@ -1,7 +1,7 @@
 // The words and conditions that narrow a view, which are part of the address.
 
 import { route, setQuery } from "../../app/router.js";
-import { Field, Select } from "../../components/field.js";
+import { Field, Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { idsOf, optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

@@ -3,9 +3,9 @@
 import { listView, onReset, onTicketUpdates, started } from "../../app/changes.js";
 import { Refresher } from "../../app/refresher.js";
 import { tokenAfter } from "../../components/states.js";
-import { ApiError } from "../../lib/connect.js";
-import { ignoreMissingCells } from "../../lib/pages.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { ignoreMissingCells } from "../../lib/api/pages.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { signal, useLayoutEffect, useMemo } from "../../lib/preact.js";
 import { isMissing } from "../ticket/data.js";
 import { applyUpdates, comparing, conditionsOf } from "./model.js";

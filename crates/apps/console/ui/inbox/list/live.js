@@ -2,18 +2,18 @@
 
 import { route, setQuery } from "../../app/router.js";
 import { ExportButton, readAllRows, toSheet } from "../../components/export.js";
-import { Select } from "../../components/field.js";
+import { Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { Tabs } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded, tokenAfter } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime, duration } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { agentName, fieldName, idsOf, optionsFor, queueName } from "../../lib/names.js";
 import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
-import { channelTile } from "../channels.js";
+import { channelTile } from "../channels/channels.js";
 import { t } from "../conversation/messages.js";
 import { StateBadge, customerName } from "../conversation/summary.js";
 import { isOpenItem, itemPath, setListed } from "../paths.js";

@@ -1,7 +1,7 @@
 // The list of the user's notifications. Opening a ticket marks its notifications as read.
 
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toastError } from "../../components/toast.js";
 import { dateTime } from "../../lib/format.js";
 import { html } from "../../lib/preact.js";

@@ -3,8 +3,8 @@
 import { chatWaits } from "../../app/changes.js";
 import { me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
-import { Avatar, plain, stripFormatting } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
+import { Avatar, plain, stripFormatting } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime, duration, stopwatch } from "../../lib/format.js";
 import { queueName, withMentionNames } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
@@ -12,11 +12,11 @@ import { focusRequest } from "../agent/actions.js";
 import { languageBadge } from "../agent/offer.js";
 import { unreadCount } from "../agent/store.js";
 import { customerName, excerpt, gist, shownStage, waitingSinceMs } from "../agent/work.js";
-import { channelName, channelTile, isMailbox } from "../channels.js";
+import { channelName, channelTile, isMailbox } from "../channels/channels.js";
 import { invitationKey, isConsultation, needsAttention } from "../invitations.js";
 import { t } from "../messages.js";
 import { isOpenItem, itemPath } from "../paths.js";
-import { draftFiles, saved } from "../saved.js";
+import { draftFiles, saved } from "../thread/saved.js";
 import {
   SlaBadge,
   customerOf,

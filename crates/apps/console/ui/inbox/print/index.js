@@ -1,9 +1,9 @@
 // Prints the open ticket. The sheet is an element beside the console, and on paper it takes the console's place.
 
 import { Dialog } from "../../components/dialog.js";
-import { Checkbox } from "../../components/field.js";
-import { showDialog } from "../../components/form-dialogs.js";
-import { connection } from "../../lib/connection.js";
+import { Checkbox } from "../../components/forms/field.js";
+import { showDialog } from "../../components/forms/form-dialogs.js";
+import { connection } from "../../lib/api/connection.js";
 import { html, render, useLayoutEffect, useMemo, useRef } from "../../lib/preact.js";
 import { t } from "../messages.js";
 import { withEarlier } from "../ticket/page.js";

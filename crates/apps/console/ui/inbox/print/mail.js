@@ -3,11 +3,11 @@
 // Invariant: the HTML is parsed only by the sandboxed page. Nothing but text, and the listed elements, attributes and
 // styles, is taken from there. No remote image is loaded.
 
-import { isImage } from "../../lib/attachments.js";
-import { connection } from "../../lib/connection.js";
+import { isImage } from "../../lib/api/attachments.js";
+import { connection } from "../../lib/api/connection.js";
 import { SANDBOX, mailFrameUrl } from "../../lib/mail-frames.js";
 import { h } from "../../lib/preact.js";
-import { fetchSignedUrl } from "../../lib/ticket-files.js";
+import { fetchSignedUrl } from "../../lib/api/ticket-files.js";
 import { inlineImageUrl } from "../timeline/frame.js";
 
 /** @typedef {import("../../lib/preact.js").Children} Children */

@@ -1,9 +1,9 @@
 // A ticket as it is printed.
 
-import { statusOf } from "../../components/delivery.js";
-import { MessageText, plain } from "../../components/text.js";
-import { t as transcript } from "../../components/transcript-messages.js";
-import { connection } from "../../lib/connection.js";
+import { statusOf } from "../../components/transcript/delivery.js";
+import { MessageText, plain } from "../../components/text/text.js";
+import { t as transcript } from "../../components/transcript/transcript-messages.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

@@ -2,11 +2,11 @@
 
 import { hasRole, me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { Field, Select } from "../../components/field.js";
-import { showDialog } from "../../components/form-dialogs.js";
+import { Field, Select } from "../../components/forms/field.js";
+import { showDialog } from "../../components/forms/form-dialogs.js";
 import { toast, toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { html, useState } from "../../lib/preact.js";
 import { catalog, refreshCatalog, write } from "./data.js";

@@ -1,9 +1,9 @@
 // The tools for a complaint: escalation, compensation with approval, and scheduled follow-up contacts.
 
 import { hasRole, me } from "../../app/session.js";
-import { field } from "../../components/draft.js";
-import { showForm } from "../../components/form-dialogs.js";
-import { MessageText, plain } from "../../components/text.js";
+import { field } from "../../components/forms/draft.js";
+import { showForm } from "../../components/forms/form-dialogs.js";
+import { MessageText, plain } from "../../components/text/text.js";
 import { toastError } from "../../components/toast.js";
 import { Section } from "../conversation/section.js";
 import { dateTime } from "../../lib/format.js";
@@ -30,7 +30,7 @@ export const mayEscalate = ({ tier, withSupervisor }) => tier < TIER_MAX || !wit
 
 /** @param {tickets.Ticket} ticket */
 export function escalate({ ticketId, tier, withSupervisor }) {
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = [];
   if (tier < TIER_MAX) options.push(["tier", t("tierNumber", { tier: tier + 1 })]);
   if (!withSupervisor) options.push(["supervisor", t("supervisors")]);

@@ -2,19 +2,19 @@
 
 import { navigate } from "../../app/router.js";
 import { Dialog } from "../../components/dialog.js";
-import { field, useDraft } from "../../components/draft.js";
-import { Controls } from "../../components/form-controls.js";
+import { field, useDraft } from "../../components/forms/draft.js";
+import { Controls } from "../../components/forms/form-controls.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast } from "../../components/toast.js";
 import { addressText } from "../../customers/summary.js";
-import { typedCustomer } from "../../lib/addresses.js";
+import { typedCustomer } from "../../lib/text/addresses.js";
 import { accountName, optionsFor } from "../../lib/names.js";
 import { LIMITS } from "../../lib/server.js";
-import { accounts } from "../channels.js";
+import { accounts } from "../channels/channels.js";
 import { VARIABLE } from "../composer/completion.js";
 import { TextField } from "../composer/field.js";
 import { useCompletion } from "../composer/suggestions.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useId, useRef } from "../../lib/preact.js";
 import { t as inbox } from "../messages.js";
@@ -90,7 +90,7 @@ function toRequest({ kind, identity, description, ...values }, profile) {
 
 /**
  * A text field that completes canned replies, and colleagues unless the customer receives it.
- * @param {{spec: import("../../components/draft.js").FieldSpec, draft: import("../../components/draft.js").Draft,
+ * @param {{spec: import("../../components/forms/draft.js").FieldSpec, draft: import("../../components/forms/draft.js").Draft,
  *   variables: import("../composer/completion.js").Variables, isNote: boolean}} props
  */
 function Description({ spec, draft, variables, isNote }) {

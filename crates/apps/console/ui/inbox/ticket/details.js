@@ -2,7 +2,7 @@
 // needed for every ticket is folded.
 
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { Annotations } from "../conversation/annotations.js";
 import {
   ConversationCustomer,
@@ -22,8 +22,8 @@ import { t as knowledge } from "../../knowledge/messages.js";
 import { dateTime } from "../../lib/format.js";
 import { html } from "../../lib/preact.js";
 import { hasEnded, isOpen } from "../agent/work.js";
-import { isWebOrApp } from "../channels.js";
-import { useRead } from "../reads.js";
+import { isWebOrApp } from "../channels/channels.js";
+import { useRead } from "../thread/reads.js";
 import { unverifiedBadge } from "../voice/labels.js";
 import { Compensations, FollowUps, escalate, mayEscalate } from "./complaint.js";
 import { Fold } from "./fold.js";

@@ -1,14 +1,14 @@
 // The form fields for a ticket's values and for conditions on them, shared by tickets, views and rules.
 
-import { field, named } from "../../components/draft.js";
+import { field, named } from "../../components/forms/draft.js";
 import { accountName, idsOf, optionsFor, queueName } from "../../lib/names.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 import { catalog } from "./data.js";
 import { label } from "./labels.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 
 /** Stands for an empty assignee in a select whose empty value means no choice. No user name contains a space. */
 export const UNASSIGNED = "no assignee";

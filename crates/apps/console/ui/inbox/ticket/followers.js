@@ -2,7 +2,7 @@
 
 import { me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
-import { Avatar, plain } from "../../components/text.js";
+import { Avatar, plain } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
 import { useAction } from "../../lib/hooks.js";
 import { userName } from "../../lib/names.js";

@@ -1,9 +1,9 @@
 // A ticket's values in words and badges.
 
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { addressText } from "../../customers/summary.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime, duration, number } from "../../lib/format.js";
 import { useTick } from "../../lib/hooks.js";
 import { queueName, readable } from "../../lib/names.js";

@@ -1,11 +1,11 @@
 // Keeps one ticket and its timeline current.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { useMemo } from "../../lib/preact.js";
 import { findWork } from "../agent/store.js";
 import { isOpen } from "../agent/work.js";
 import { isConversationId } from "../paths.js";
-import { useReads } from "../reads.js";
+import { useReads } from "../thread/reads.js";
 import { inOrderOfTime } from "../timeline/rows.js";
 import { isMissing, useLiveQuery } from "./data.js";
 

@@ -3,13 +3,13 @@
 // Invariant: the form's changes are compared with the ticket at which the user began them, although the page keeps
 // loading newer ones. Another person's edit of the same value is therefore reported, and never overwritten unseen.
 
-import { field, useDraft } from "../../components/draft.js";
-import { Controls } from "../../components/form-controls.js";
+import { field, useDraft } from "../../components/forms/draft.js";
+import { Controls } from "../../components/forms/form-controls.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
 import { ErrorBanner } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
 import { fact } from "../conversation/facts.js";
 import { dateTime } from "../../lib/format.js";
@@ -121,7 +121,7 @@ function formFields({ problem }) {
   ];
 }
 
-/** @param {import("../../components/draft.js").Change[]} edits */
+/** @param {import("../../components/forms/draft.js").Change[]} edits */
 function toChanges(edits) {
   /** @type {Input<tickets.TicketChanges>} */
   const changes = {};

@@ -1,12 +1,12 @@
 // What a ticket is linked to: sub-tasks or its parent, and a problem or its tickets.
 
-import { field } from "../../components/draft.js";
-import { showDialog, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { showDialog, showForm } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { PartialBanner } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { Section, sectionBody } from "../conversation/section.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
 import { itemPath } from "../paths.js";
@@ -30,7 +30,7 @@ export function sectionButton(
   );
 }
 
-/** Returns the active problems. @returns {Promise<import("../../components/draft.js").Option[]>} */
+/** Returns the active problems. @returns {Promise<import("../../components/forms/draft.js").Option[]>} */
 export async function problemOptions() {
   const { tickets } = await connection.call("TicketService/ListTickets", {
     viewId: "problems",

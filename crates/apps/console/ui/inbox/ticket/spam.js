@@ -1,10 +1,10 @@
 // Marks tickets as spam, and undoes that.
 
 import { hasRole } from "../../app/session.js";
-import { field } from "../../components/draft.js";
-import { showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { showForm } from "../../components/forms/form-dialogs.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { offerUndo } from "../undo.js";
 import { write } from "./data.js";
 import { t } from "./messages.js";
@@ -28,7 +28,7 @@ export async function restoreFromSpam(ticketIds, undo) {
 export function askForSpam(chosen, onMarked) {
   const ticketIds = chosen.map(({ ticketId }) => ticketId);
   const hasNetwork = hasRole("ROLE_SUPERVISOR") && chosen.some(({ customer }) => customer.startsWith("anonymous:"));
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = [
     ["SPAM_BLOCK_SENDER", t("SPAM_BLOCK_SENDER")],
     ["SPAM_BLOCK_NETWORK", t("SPAM_BLOCK_NETWORK")],

@@ -4,10 +4,10 @@
 // script and load no remote image until the reader asks. The console's page never has to allow inline styles.
 
 import { listenToKeys } from "../../app/shortcuts.js";
-import { isImage } from "../../lib/attachments.js";
+import { isImage } from "../../lib/api/attachments.js";
 import { SANDBOX, mailFrameUrl } from "../../lib/mail-frames.js";
 import { html, useEffect, useRef, useState } from "../../lib/preact.js";
-import { fetchSignedUrl } from "../../lib/ticket-files.js";
+import { fetchSignedUrl } from "../../lib/api/ticket-files.js";
 import { t } from "../messages.js";
 
 /** @typedef {{hasHistory: boolean, hasRemoteImages: boolean}} Contents */

@@ -1,9 +1,9 @@
 // A ticket's history in words: its changes, warnings, merges and channels.
 
-import { routeChangeText } from "../../components/delivery.js";
+import { routeChangeText } from "../../components/transcript/delivery.js";
 import { icon } from "../../components/icon.js";
-import { MessageText, plain } from "../../components/text.js";
-import { RouteRow, nameOf, timestamp } from "../../components/transcript-rows.js";
+import { MessageText, plain } from "../../components/text/text.js";
+import { RouteRow, nameOf, timestamp } from "../../components/transcript/transcript-rows.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { fieldName, userName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

@@ -2,20 +2,20 @@
 
 import { me } from "../../app/session.js";
 import { useStoredReadings, useTranslation } from "../../assist/translation.js";
-import { statusOf } from "../../components/delivery.js";
+import { statusOf } from "../../components/transcript/delivery.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { ErrorBanner } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { EventRow, MessageRow, NoteRow, timestamp } from "../../components/transcript-rows.js";
-import { Log } from "../../components/transcript.js";
+import { plain } from "../../components/text/text.js";
+import { EventRow, MessageRow, NoteRow, timestamp } from "../../components/transcript/transcript-rows.js";
+import { Log } from "../../components/transcript/transcript.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
 import { agent } from "../agent/store.js";
 import { customerName, excerpt, isOpen } from "../agent/work.js";
-import { unsentIn } from "../composer/outbox.js";
+import { unsentIn } from "../composer/sending/outbox.js";
 import { t } from "../messages.js";
-import { saved } from "../saved.js";
-import { unreadKeys } from "../seen.js";
+import { saved } from "../thread/saved.js";
+import { unreadKeys } from "../thread/seen.js";
 import { askForSplit } from "../ticket/dialogs.js";
 import { t as tickets } from "../ticket/messages.js";
 import { callCard, useCalls } from "../voice/cards.js";
@@ -37,13 +37,13 @@ import {
 
 /** @typedef {import("./rows.js").Row} Row */
 /** @typedef {import("./rows.js").Message} Message */
-/** @typedef {import("../composer/outbox.js").Entry} Unsent */
+/** @typedef {import("../composer/sending/outbox.js").Entry} Unsent */
 /** @typedef {{item: import("../ticket/page.js").Item, rows: Row[], isExternal: boolean, hasLeft: boolean, canReply: boolean}} Props */
 /**
  * What the rows share. `answered` has the rows that a message from the customer follows.
  * @typedef {Props & {lang: string, reader: import("./rows.js").Reader, answered: Set<Row>, mails: Set<string>,
  *   readings: Readings, entryReadings: Readings}} Context
- * @typedef {Map<Int64, import("../../components/transcript-rows.js").Reading>} Readings
+ * @typedef {Map<Int64, import("../../components/transcript/transcript-rows.js").Reading>} Readings
  */
 
 /** @type {api.TranscriptItem[]} */

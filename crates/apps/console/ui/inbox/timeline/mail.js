@@ -1,22 +1,22 @@
 // A mail in the timeline: its headers, its body, its files and what can be done with it.
 
 import { hasRole } from "../../app/session.js";
-import { failureText, statusOf } from "../../components/delivery.js";
+import { failureText, statusOf } from "../../components/transcript/delivery.js";
 import { icon } from "../../components/icon.js";
 import { Menu } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
-import { Avatar, MessageText, plain } from "../../components/text.js";
+import { Avatar, MessageText, plain } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
-import { fileList, stateMark, timestamp } from "../../components/transcript-rows.js";
-import { isImage, saveFile } from "../../lib/attachments.js";
-import { connection, newId } from "../../lib/connection.js";
+import { fileList, stateMark, timestamp } from "../../components/transcript/transcript-rows.js";
+import { isImage, saveFile } from "../../lib/api/attachments.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useAction, useChange } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
-import { fetchSignedUrl } from "../../lib/ticket-files.js";
+import { fetchSignedUrl } from "../../lib/api/ticket-files.js";
 import { focusRequest } from "../agent/actions.js";
 import { t } from "../messages.js";
-import { useRead } from "../reads.js";
+import { useRead } from "../thread/reads.js";
 import { askForSplit } from "../ticket/dialogs.js";
 import { t as tickets } from "../ticket/messages.js";
 import { MailFrame } from "./frame.js";
@@ -164,7 +164,7 @@ function menuItems(props, canReply) {
 /**
  * A mail that `startsOpen` is never folded again except by the reader.
  * @param {Props & {rowKey: string, startsOpen: boolean, moreItems: import("../../components/menu.js").MenuItems,
- *   canReply: boolean, reading?: import("../../components/transcript-rows.js").Reading}} props
+ *   canReply: boolean, reading?: import("../../components/transcript/transcript-rows.js").Reading}} props
  */
 export function MailCard({ rowKey, startsOpen, moreItems, canReply, reading, ...props }) {
   const { ticket, entry, mail } = props;

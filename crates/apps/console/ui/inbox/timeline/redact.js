@@ -2,12 +2,12 @@
 
 import { hasRole, me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { field } from "../../components/draft.js";
-import { Checkbox, Field } from "../../components/field.js";
-import { confirmAction, showDialog, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
+import { confirmAction, showDialog, showForm } from "../../components/forms/form-dialogs.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { newId } from "../../lib/api/connection.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";

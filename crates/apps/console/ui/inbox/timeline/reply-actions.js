@@ -2,11 +2,11 @@
 
 import { t as common } from "../../components/messages.js";
 import { toastError } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useAction } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
-import { enqueue } from "../composer/outbox.js";
-import { envelopeOf, undoMail } from "../composer/undo.js";
+import { enqueue } from "../composer/sending/outbox.js";
+import { envelopeOf, undoMail } from "../composer/sending/undo.js";
 import { t } from "../messages.js";
 import { write } from "../ticket/data.js";
 

@@ -2,7 +2,7 @@
 
 import { navigate } from "../../app/router.js";
 import { me } from "../../app/session.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { signal } from "../../lib/preact.js";
 import { checkMicrophone } from "../../lib/webrtc.js";
 import { accept, focusRequest, resolve } from "../agent/actions.js";

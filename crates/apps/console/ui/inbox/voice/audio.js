@@ -5,7 +5,7 @@
 
 import { me } from "../../app/session.js";
 import { toast } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { computed, effect, signal } from "../../lib/preact.js";
 import { load, save } from "../../lib/storage.js";
 import { AudioLink, audioProblem } from "../../lib/webrtc.js";
@@ -25,7 +25,7 @@ export const link = signal(/** @type {AudioLink | undefined} */ (undefined));
 /** Where the user's audio is. */
 export const place = signal(/** @type {"here" | "phone" | "elsewhere"} */ ("here"));
 /** Why this tab cannot join. It tries again only when the user asks. */
-export const obstacle = signal(/** @type {import("../../lib/connect.js").ApiError | undefined} */ (undefined));
+export const obstacle = signal(/** @type {import("../../lib/api/connect.js").ApiError | undefined} */ (undefined));
 export const hasConnected = signal(false);
 /** @type {{value: import("./model.js").AudioState}} */
 export const audioState = computed(() => {
@@ -104,7 +104,7 @@ function sendOffer(callId, role, offerSdp) {
 /**
  * Connects this tab. Unless it `insists`, it does nothing while another tab of this browser has the call.
  * @param {import("./model.js").Current} current @param {voice.Participation_Role | undefined} role @param {boolean} insists
- * @throws {import("../../lib/connect.js").ApiError}
+ * @throws {import("../../lib/api/connect.js").ApiError}
  */
 export async function join({ call: { callId }, listedIn }, role, insists) {
   if (isJoining) return;

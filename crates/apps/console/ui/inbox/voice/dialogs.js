@@ -2,17 +2,17 @@
 
 import { signOut } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { Checkbox, Field } from "../../components/field.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
 import { transfer } from "../agent/actions.js";
 import { findWork } from "../agent/store.js";
 import { excerpt } from "../agent/work.js";
-import { drained } from "../composer/outbox.js";
+import { drained } from "../composer/sending/outbox.js";
 import { TargetPicker } from "../directory.js";
 import { t as inbox } from "../messages.js";
 import { control, startCall } from "./actions.js";

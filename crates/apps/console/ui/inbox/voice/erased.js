@@ -1,8 +1,8 @@
 // Recognizes a call whose customer has been erased.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { hasEnded } from "../agent/work.js";
-import { saved } from "../saved.js";
+import { saved } from "../thread/saved.js";
 import { phoneOfferKind } from "./labels.js";
 
 /** @typedef {import("../agent/work.js").Work} Work */

@@ -2,10 +2,10 @@
 
 import { icon } from "../../components/icon.js";
 import { stopwatch } from "../../lib/format.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { agentName, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
-import { t as channels } from "../channel-messages.js";
+import { t as channels } from "../channels/channel-messages.js";
 import { t } from "./messages.js";
 import { failureOf, offerKind } from "./model.js";
 import { isPhoneLine } from "./softphone.js";

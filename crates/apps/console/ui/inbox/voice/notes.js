@@ -1,11 +1,11 @@
 // Posts the notes that an agent has typed during a call, so that they never stay behind as a draft.
 
-import { newId } from "../../lib/connection.js";
+import { newId } from "../../lib/api/connection.js";
 import { withMentionHandles } from "../../lib/names.js";
 import { isOpen } from "../agent/work.js";
-import { drained, enqueue, toConversation } from "../composer/outbox.js";
-import { markSent } from "../composer/sync.js";
-import { discardDraft, draftFiles, draftKey, hasDraft, saved } from "../saved.js";
+import { drained, enqueue, toConversation } from "../composer/sending/outbox.js";
+import { markSent } from "../composer/draft/sync.js";
+import { discardDraft, draftFiles, draftKey, hasDraft, saved } from "../thread/saved.js";
 import { isEndedByErasure } from "./erased.js";
 import { isPhoneLine } from "./softphone.js";
 

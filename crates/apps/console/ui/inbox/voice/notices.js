@@ -2,7 +2,7 @@
 
 import { useShortcuts } from "../../app/shortcuts.js";
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toastError } from "../../components/toast.js";
 import { useAction } from "../../lib/hooks.js";
 import { ariaKeys } from "../../lib/keys.js";

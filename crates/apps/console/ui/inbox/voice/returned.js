@@ -1,6 +1,6 @@
 // Shows the offer of a callback as a call for as long as its customer is on the line again.
 
-import { connection, sleep } from "../../lib/connection.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { effect, untracked } from "../../lib/preact.js";
 import { offers } from "../agent/store.js";
 import { phoneOfferKind } from "./labels.js";

@@ -2,11 +2,11 @@
 
 import { me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { Select } from "../../components/field.js";
+import { Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { html, useEffect, useState } from "../../lib/preact.js";
 import { AudioLink, checkMicrophone, listDevices } from "../../lib/webrtc.js";

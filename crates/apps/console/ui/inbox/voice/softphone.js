@@ -1,7 +1,7 @@
 // The user's softphone: whether the cluster has one, its lines, and this browser's devices.
 
-import { ApiError } from "../../lib/connect.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection } from "../../lib/api/connection.js";
 import { signal } from "../../lib/preact.js";
 import { storedSignal } from "../../lib/storage.js";
 import { audioProblem } from "../../lib/webrtc.js";

@@ -4,7 +4,7 @@
 
 import { navigate } from "../../app/router.js";
 import { toast } from "../../components/toast.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { batch, computed, effect, signal, untracked } from "../../lib/preact.js";
 import { conversations } from "../agent/store.js";
 import { stageOf } from "../agent/work.js";

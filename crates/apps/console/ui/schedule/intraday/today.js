@@ -2,14 +2,14 @@
 
 import { Dialog } from "../../components/dialog.js";
 import { ExportButton } from "../../components/export.js";
-import { Checkbox, Field } from "../../components/field.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { MeasureLink } from "../../components/measure-link.js";
 import { t as common } from "../../components/messages.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../../components/states.js";
-import { Avatar, plain } from "../../components/text.js";
+import { Avatar, plain } from "../../components/text/text.js";
 import { toast } from "../../components/toast.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { saveCsv } from "../../lib/download.js";
 import { UNKNOWN, duration, percent } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";

@@ -1,10 +1,10 @@
 // The form for the destinations, the schedule, the retention and the encryption of backups.
 
 import { navigate } from "../../app/router.js";
-import { field } from "../../components/draft.js";
+import { field } from "../../components/forms/draft.js";
 import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";

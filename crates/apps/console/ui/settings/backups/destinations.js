@@ -1,16 +1,16 @@
 // The parts of a form that choose where files are stored and how often, for backups and the data export.
 
-import { field, named, valueAt } from "../../components/draft.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { field, named, valueAt } from "../../components/forms/draft.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { number } from "../../lib/format.js";
 import { siteName } from "../../lib/names.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 /**
  * A destination in the form. Each kind keeps its own input, and only that of `kind` is saved. A cell without a kind uses the default.
  * @typedef {object} Place

@@ -1,14 +1,14 @@
 // The backups page: the list, the restore command and the recovery key.
 
 import { Dialog } from "../../components/dialog.js";
-import { Copyable, confirmAction, showDialog, showSecret } from "../../components/form-dialogs.js";
+import { Copyable, confirmAction, showDialog, showSecret } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
 import { Page, Panel } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { UNKNOWN, dateTime, number } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { userName } from "../../lib/names.js";

@@ -2,9 +2,9 @@
 
 import { Dialog } from "../../components/dialog.js";
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { dateTime, duration } from "../../lib/format.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "./messages.js";

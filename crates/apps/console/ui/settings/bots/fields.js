@@ -1,7 +1,7 @@
 // The control for the values that a bot asks for, before a handoff or in a procedure.
 
-import { field } from "../../components/draft.js";
-import { Field, Select } from "../../components/field.js";
+import { field } from "../../components/forms/draft.js";
+import { Field, Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { LANGUAGES } from "../../lib/i18n.js";
@@ -73,7 +73,7 @@ function FieldCard({ value, number, options: { shown, isProcedure }, onChange, o
   </div>`;
 }
 
-/** @param {import("../../components/form-controls.js").ControlProps<bots.BotField[]>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<bots.BotField[]>} props */
 function FieldCards({ spec, value: fields, onChange }) {
   const options = /** @type {Options} */ (spec.attributes);
   const group = useRef(/** @type {HTMLElement | null} */ (null));

@@ -1,12 +1,12 @@
 // Each channel account's bot.
 
-import { field } from "../../components/draft.js";
+import { field } from "../../components/forms/draft.js";
 import { icon } from "../../components/icon.js";
-import { languageField } from "../../components/languages.js";
+import { languageField } from "../../components/forms/languages.js";
 import { t as common } from "../../components/messages.js";
 import { PageForm, PageSection, useRevisionDraft } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";

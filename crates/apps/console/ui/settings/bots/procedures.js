@@ -1,17 +1,17 @@
 // Procedures: what bots and agents can do for a customer in the company's own systems.
 
 import { navigate, route } from "../../app/router.js";
-import { field } from "../../components/draft.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
-import { languageField } from "../../components/languages.js";
+import { languageField } from "../../components/forms/languages.js";
 import { allPages, badge, list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { AddButton, Page, PageForm, PageSection, useRevisionDraft } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../../lib/i18n.js";
 import { accountName, deriveId, optionsFor } from "../../lib/names.js";
@@ -86,7 +86,7 @@ async function save({ apiKey, ...form }, revision) {
   if (apiKey && known) await storeKey(known.name, apiKey, known.endpointUrl);
 }
 
-/** Returns a field for each language, of which only `shown` is visible. @param {string} name @param {string} label @param {string} shown @param {Partial<import("../../components/draft.js").FieldSpec>} rest */
+/** Returns a field for each language, of which only `shown` is visible. @param {string} name @param {string} label @param {string} shown @param {Partial<import("../../components/forms/draft.js").FieldSpec>} rest */
 function translated(name, label, shown, rest) {
   return Object.keys(LANGUAGES).map((tag) => {
     const attributes = { lang: tag, dir: "auto", ...rest.attributes };
@@ -95,7 +95,7 @@ function translated(name, label, shown, rest) {
 }
 
 function staffFields() {
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const groups = STAFF_GROUPS.map((group) => [group, t(group)]);
   return [
     field("runBy", t("runBy"), { options: groups }),

@@ -1,7 +1,7 @@
 // The keys with which bots call other systems.
 
-import { field } from "../../components/draft.js";
-import { connection, newId } from "../../lib/connection.js";
+import { field } from "../../components/forms/draft.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { t } from "./messages.js";
 
 /** The field `apiKey`, which is always empty, because a stored key cannot be read. @param {string} hint */

@@ -1,14 +1,14 @@
 // The control for a bot's MCP servers, and for the tools that it may use on each.
 
 import { Dialog } from "../../components/dialog.js";
-import { field } from "../../components/draft.js";
-import { Checkbox, Field, Select } from "../../components/field.js";
-import { showDialog, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
+import { showDialog, showForm } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { connection, newId } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
@@ -112,7 +112,7 @@ function connect(existing, onDone) {
   });
 }
 
-/** @param {import("../../components/form-controls.js").ControlProps<bots.McpServer[]>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<bots.McpServer[]>} props */
 function Servers({ spec, value: servers, onChange }) {
   /** @param {bots.McpServer} server @param {number} at */
   function row(server, at) {

@@ -1,11 +1,11 @@
 // The test panel: what a bot would reply to a message, and why.
 
 import { formValues } from "../../components/dialog.js";
-import { Checkbox, Field, Select } from "../../components/field.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
 import { badge } from "../../components/list.js";
 import { ErrorBanner } from "../../components/states.js";
-import { MessageText, plain } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
+import { MessageText, plain } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
 import { percent } from "../../lib/format.js";
 import { useAction } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage, stripBidiControls } from "../../lib/i18n.js";

@@ -1,17 +1,17 @@
 // What a channel needs in the routing configuration: a site, a type, a queue with an agent, and its account.
 
 import { me } from "../../app/session.js";
-import { field, valueAt } from "../../components/draft.js";
+import { field, valueAt } from "../../components/forms/draft.js";
 import { toastError } from "../../components/toast.js";
-import { channelTypeName } from "../../inbox/channels.js";
-import { connection } from "../../lib/connection.js";
+import { channelTypeName } from "../../inbox/channels/channels.js";
+import { connection } from "../../lib/api/connection.js";
 import { deriveId, optionsFor, queueName, saveName } from "../../lib/names.js";
 import { namesIn } from "../routing/config.js";
 import { saveRouting } from "../routing/save.js";
 import { setRights } from "../people/rights.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").Change} Change */
+/** @typedef {import("../../components/forms/draft.js").Change} Change */
 
 export const PATH = "/settings/channels";
 const FIRST_QUEUE = "support";

@@ -1,11 +1,11 @@
 // Adds a channel: first the choice of its kind, and then one form.
 
 import { navigate } from "../../app/router.js";
-import { field, useDraft } from "../../components/draft.js";
+import { field, useDraft } from "../../components/forms/draft.js";
 import { icon } from "../../components/icon.js";
 import { Page, PageForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useRef } from "../../lib/preact.js";
 import { t as shared } from "../messages.js";

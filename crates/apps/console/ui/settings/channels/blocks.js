@@ -1,14 +1,14 @@
 // The block list: visitors, networks, email addresses, domains and phone numbers.
 
-import { field } from "../../components/draft.js";
-import { showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { showForm } from "../../components/forms/form-dialogs.js";
 import { list, usePages } from "../../components/list.js";
 import { AddButton, PageSection } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { addressText } from "../../customers/summary.js";
 import { itemPath } from "../../inbox/paths.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { dateTime, duration } from "../../lib/format.js";
 import { startingWith } from "../../lib/lists.js";
@@ -19,7 +19,7 @@ import { t as shared } from "../messages.js";
 import { namesIn, useRouting } from "../routing/config.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 
 const KINDS = startingWith(LISTS["tickets.BlockKind"], [
   "BLOCK_KIND_EMAIL",

@@ -1,15 +1,15 @@
 // The endpoints from which the desk loads a customer's orders, warranties and returns.
 
-import { field } from "../../components/draft.js";
-import { confirmAction, showForm, showSecret } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { confirmAction, showForm, showSecret } from "../../components/forms/form-dialogs.js";
 import { allPages, badge, list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { AddButton, PageSection } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { refreshAccounts } from "../../inbox/channels.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { refreshAccounts } from "../../inbox/channels/channels.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, optionsFor } from "../../lib/names.js";

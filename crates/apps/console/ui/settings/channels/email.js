@@ -2,12 +2,12 @@
 //
 // A sign-in stays in the page until the form is submitted, so a mailbox can be tested before any of its mail is read.
 
-import { Checkbox, Field, Select } from "../../components/field.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId, sleep } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId, sleep } from "../../lib/api/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
 import { html, useEffect, useId, useRef, useState } from "../../lib/preact.js";

@@ -2,10 +2,10 @@
 //
 // Secrets are write-only: the form never has a stored one, and sends only those that the user typed or removed.
 
-import { field, named } from "../../components/draft.js";
+import { field, named } from "../../components/forms/draft.js";
 import { accountName, optionsFor } from "../../lib/names.js";
 import { LIMITS } from "../../lib/server.js";
-import { isAutomatic } from "../../lib/templates.js";
+import { isAutomatic } from "../../lib/text/templates.js";
 import { t as shared } from "../messages.js";
 import { typeName } from "./accounts.js";
 import { t } from "./messages.js";
@@ -85,7 +85,7 @@ function connectionGroup({ channel, settings, secretOptionsSet }, adapters) {
     const fields = [...optionFields(current, secretOptionsSet), privateHost, ...aliasFields(channel)];
     return { title: t("connection"), text, fields };
   }
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
   const choice = field("adapter", t("adapter"), { options: [["", ""], ...options], attributes: required });
   return {
@@ -126,7 +126,7 @@ function templatesField({ settings }) {
     { key: "header", label: t("templateHeader"), isBelow: true, attributes: { dir: "auto" } },
     { key: "buttons", label: t("templateButtons"), isBelow: true, isMultiline: true, attributes: multiline },
   ];
-  /** @param {import("../../components/editable-rows.js").Row} row */
+  /** @param {import("../../components/forms/editable-rows.js").Row} row */
   const toTemplate = ({ buttons = "", ...rest }) => ({
     ...rest,
     buttons: buttons

@@ -1,13 +1,13 @@
 // A channel's health at each site, and the actions that test it and take it out of service.
 
 import { Dialog, ReasonField } from "../../components/dialog.js";
-import { Field } from "../../components/field.js";
-import { showDialog } from "../../components/form-dialogs.js";
+import { Field } from "../../components/forms/field.js";
+import { showDialog } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { Problem } from "../../components/problem.js";
 import { ErrorBanner } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { connection, newId } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { dateTime, number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, siteName } from "../../lib/names.js";

@@ -1,13 +1,13 @@
 // A hotline: how the calls to a number are distributed among the sites' PBXs.
 
-import { field } from "../../components/draft.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { Panel, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { optionsFor, queueName, siteName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
@@ -45,7 +45,7 @@ function NoSipBanner({ sipAddress }) {
 
 /** @param {unknown} config @returns {import("../../components/page.js").FieldGroup[]} */
 function hotlineGroups(config) {
-  /** @type {import("../../components/editable-rows.js").RowColumn[]} */
+  /** @type {import("../../components/forms/editable-rows.js").RowColumn[]} */
   const columns = [
     {
       key: "site",

@@ -1,6 +1,6 @@
 // The part of a channel's settings that is in the routing configuration: its queue, and the load on an agent.
 
-import { field, useDraft, valueAt } from "../../components/draft.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
 import { t as common } from "../../components/messages.js";
 import { PageForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
@@ -12,7 +12,7 @@ import { announce, saveRouting, unlessContested } from "../routing/save.js";
 import { integer, reference } from "../routing/schemas.js";
 import { typeName } from "./accounts.js";
 
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 /** @typedef {import("../routing/schemas.js").Key} Key */
 
 /** Moves fields to an entry of the configuration. @param {string[]} root @param {FieldSpec[]} fields */

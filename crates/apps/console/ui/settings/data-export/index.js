@@ -1,15 +1,15 @@
 // The data export: the result of the latest export, and the form for its destinations and schedule.
 
 import { navigate } from "../../app/router.js";
-import { field } from "../../components/draft.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
 import { Page, PageSection, RevisionForm } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast, toastError } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { dateTime, number } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";

@@ -4,10 +4,10 @@
 // the form meanwhile, without its secrets.
 
 import { leaveFor, navigate, route } from "../../app/router.js";
-import { Checkbox, Field } from "../../components/field.js";
-import { Copyable } from "../../components/form-dialogs.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
+import { Copyable } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { html } from "../../lib/preact.js";
 import { load, save } from "../../lib/storage.js";
 import { t } from "./messages.js";

@@ -1,7 +1,7 @@
 // Signing in to any mail server with an address and a password.
 
-import { Checkbox, Field, Select } from "../../components/field.js";
-import { connection } from "../../lib/connection.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
+import { connection } from "../../lib/api/connection.js";
 import { html } from "../../lib/preact.js";
 import { t } from "./messages.js";
 import { SLOW_CALL, securityOf, withPlainHost } from "./values.js";

@@ -1,9 +1,9 @@
 // The cards beside the form: the acknowledgment as a customer would get it now, and what is good to know.
 
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { ErrorBanner } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { Part } from "../step.js";

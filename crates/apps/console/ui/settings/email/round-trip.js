@@ -4,7 +4,7 @@ import { me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
 import { allPages } from "../../components/list.js";
 import { ErrorBanner } from "../../components/states.js";
-import { connection, newId, sleep } from "../../lib/connection.js";
+import { connection, newId, sleep } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";

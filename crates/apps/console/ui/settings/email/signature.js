@@ -1,15 +1,15 @@
 // A mailbox's signature and its logo.
 
-import { field, useDraft } from "../../components/draft.js";
-import { Group } from "../../components/form-controls.js";
+import { field, useDraft } from "../../components/forms/draft.js";
+import { Group } from "../../components/forms/form-controls.js";
 import { t as common } from "../../components/messages.js";
 import { PageForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast } from "../../components/toast.js";
-import { logoUrl } from "../../inbox/composer/signature.js";
-import { contentOf } from "../../inbox/composer/uploads.js";
+import { logoUrl } from "../../inbox/composer/mail/signature.js";
+import { contentOf } from "../../inbox/composer/draft/uploads.js";
 import { t as inbox } from "../../inbox/messages.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
@@ -17,7 +17,7 @@ import { FormattedField } from "../formatted-field.js";
 import { t } from "../messages.js";
 
 /** `logo` is in Base64. @typedef {{html?: string, logo?: string}} Values */
-/** @typedef {import("../../components/form-controls.js").ControlProps<string>} ControlProps */
+/** @typedef {import("../../components/forms/form-controls.js").ControlProps<string>} ControlProps */
 /** @typedef {import("../../inbox/composer/field.js").OnFiles} OnFiles */
 
 const LOGO_WIDTH_MAX = 280;

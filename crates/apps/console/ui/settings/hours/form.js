@@ -1,14 +1,14 @@
 // The form for one set of opening hours, which the Get started page and the settings share.
 
-import { field, useDraft, valueAt } from "../../components/draft.js";
-import { Field } from "../../components/field.js";
-import { Controls } from "../../components/form-controls.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
+import { Field } from "../../components/forms/field.js";
+import { Controls } from "../../components/forms/form-controls.js";
 import { t as common } from "../../components/messages.js";
-import { nameField, requireUnusedName } from "../../components/naming.js";
+import { nameField, requireUnusedName } from "../../components/forms/naming.js";
 import { errorText, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection } from "../../lib/api/connection.js";
 import { isSendKey, useAction, useQuery } from "../../lib/hooks.js";
 import { deriveId, optionsFor, queueName, saveName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";

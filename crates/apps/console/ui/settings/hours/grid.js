@@ -1,6 +1,6 @@
 // The weekly grid of opening hours, the list of holidays, and the small picture of a week.
 
-import { Checkbox } from "../../components/field.js";
+import { Checkbox } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { language } from "../../lib/i18n.js";

@@ -1,10 +1,10 @@
 // The settings page for opening hours and shifts.
 
 import { navigate, route } from "../../app/router.js";
-import { valueAt } from "../../components/draft.js";
+import { valueAt } from "../../components/forms/draft.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { copyIdItem, renameItem } from "../../components/naming.js";
+import { copyIdItem, renameItem } from "../../components/forms/naming.js";
 import { AddButton, Page } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { hoursName, queueName } from "../../lib/names.js";

@@ -3,9 +3,9 @@
 import { icon } from "../../components/icon.js";
 import { Page, PageSection } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { fileSize } from "../../lib/attachments.js";
-import { connection } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { fileSize } from "../../lib/api/attachments.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";

@@ -1,15 +1,15 @@
 // One import: its progress, the question about retention, its counts, and what it has skipped.
 
-import { useDraft } from "../../components/draft.js";
-import { Controls } from "../../components/form-controls.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { useDraft } from "../../components/forms/draft.js";
+import { Controls } from "../../components/forms/form-controls.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { allPages } from "../../components/list.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
-import { toCsv } from "../../lib/csv.js";
+import { plain } from "../../components/text/text.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
+import { toCsv } from "../../lib/text/csv.js";
 import { saveCsv } from "../../lib/download.js";
 import { number, percent, time } from "../../lib/format.js";
 import { useAction, useChange, useQuery } from "../../lib/hooks.js";

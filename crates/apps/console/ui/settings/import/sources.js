@@ -1,13 +1,13 @@
 // The sources of an import, and the form that starts one.
 
 import { route } from "../../app/router.js";
-import { field, useDraft, valueAt } from "../../components/draft.js";
-import { Controls } from "../../components/form-controls.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
+import { Controls } from "../../components/forms/form-controls.js";
 import { icon } from "../../components/icon.js";
-import { plain } from "../../components/text.js";
-import { fileSize } from "../../lib/attachments.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { fileSize } from "../../lib/api/attachments.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { accountName } from "../../lib/names.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { isOfKind } from "../channels/accounts.js";
@@ -51,7 +51,7 @@ export function credentialFields(kind) {
   if (kind !== "SOURCE_KIND_ZENDESK") return [];
   const hasToken = (/** @type {unknown} */ values) => valueAt(values, ["method"]) === "token";
   const hasClient = (/** @type {unknown} */ values) => !hasToken(values);
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = [
     ["", t("oauthClient")],
     ["token", t("token")],
@@ -100,14 +100,14 @@ function sourceFields(kind, hasMailbox) {
 
 /** Returns the choice of a channel, if there is one to make. @param {migration.SourceKind} kind @param {channels.Channel[]} all */
 function accountFields(kind, all) {
-  /** @param {channels.Channel} channel @returns {import("../../components/draft.js").Option} */
+  /** @param {channels.Channel} channel @returns {import("../../components/forms/draft.js").Option} */
   const option = (channel) => [channel.account, accountName(channel.account)];
   if (kind === "SOURCE_KIND_EXPORT")
     return [field("account", t("missingChannels"), { options: [["", t("addChannels")], ...all.map(option)] })];
   if (kind === "SOURCE_KIND_SITEMAP") return [];
   const mailboxes = all.filter(isMailbox);
   if (mailboxes.length < 2) return [];
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = [["", ""], ...mailboxes.map(option)];
   return [field("account", t("mailbox"), { options, hint: t("mailboxHint"), attributes: { required: true } })];
 }

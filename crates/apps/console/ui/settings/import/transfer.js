@@ -1,8 +1,8 @@
 // Sends an import's file, and downloads an export. Both continue while the user opens other screens.
 
-import { saveFile } from "../../lib/attachments.js";
-import { toApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { saveFile } from "../../lib/api/attachments.js";
+import { toApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { signal } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 
@@ -10,7 +10,7 @@ const PART_BYTES = LIMITS["migration.PART_BYTES_MAX"];
 /** A part can have hundreds of threads. */
 export const SLOW_CALL = { timeoutMs: 60_000, patienceMs: 180_000 };
 
-/** @typedef {{importId: string, file: File, isSending: boolean, error?: import("../../lib/connect.js").ApiError}} Upload */
+/** @typedef {{importId: string, file: File, isSending: boolean, error?: import("../../lib/api/connect.js").ApiError}} Upload */
 
 /** The file that this page has for an import. */
 export const upload = signal(/** @type {Upload | undefined} */ (undefined));

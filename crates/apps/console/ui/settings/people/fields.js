@@ -1,14 +1,14 @@
 // The fields that say what a person does, and how they follow from the routing configuration.
 
 import { t as app } from "../../app/messages.js";
-import { field, valueAt } from "../../components/draft.js";
+import { field, valueAt } from "../../components/forms/draft.js";
 import { agentName, fieldName, optionsFor } from "../../lib/names.js";
 import { LISTS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
 import { isMember, isRestricted } from "../routing/members.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 
 export const ROLES = LISTS["auth.STAFF_ROLES"];
 export const PEOPLE_PATH = "/settings/users";

@@ -2,17 +2,17 @@
 
 import { AddressWarning, publicUrl } from "../../cluster/address-warning.js";
 import { Dialog } from "../../components/dialog.js";
-import { field } from "../../components/draft.js";
-import { Copyable, showDialog, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { Copyable, showDialog, showForm } from "../../components/forms/form-dialogs.js";
 import { allPages, badge } from "../../components/list.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { language } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
-import { parsePeople } from "../../lib/addresses.js";
+import { parsePeople } from "../../lib/text/addresses.js";
 import { mailboxesAmong } from "./addresses.js";
 import { agentField, answers, workFields } from "./fields.js";
 import { t } from "./messages.js";

@@ -3,10 +3,10 @@
 // The account is a user, and the rest is their agent in the routing configuration.
 
 import { t as app } from "../../app/messages.js";
-import { field, useDraft, valueAt } from "../../components/draft.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
 import { t as common } from "../../components/messages.js";
 import { PageForm } from "../../components/page.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { html, useState } from "../../lib/preact.js";
 import { t as shared } from "../messages.js";
 import { loadRouting } from "../routing/config.js";
@@ -56,9 +56,9 @@ function accountGroups(user, users, config) {
   ];
 }
 
-/** Moves an agent's field to its place in the form's values. @param {import("../../components/draft.js").FieldSpec} spec */
+/** Moves an agent's field to its place in the form's values. @param {import("../../components/forms/draft.js").FieldSpec} spec */
 function belowWork({ path, write, ...spec }) {
-  /** @param {import("../../components/draft.js").Change} change */
+  /** @param {import("../../components/forms/draft.js").Change} change */
   const move = (change) => ({ ...change, path: [WORK, ...change.path] });
   return { ...spec, path: [WORK, ...path], write: write && ((/** @type {unknown} */ value) => write(value).map(move)) };
 }

@@ -1,7 +1,7 @@
 // What a person may do: their role, their agent and a supervisor's limits.
 
 import { me, startSession } from "../../app/session.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 
 /** @typedef {Pick<auth.User, "name" | "role" | "agent" | "sites" | "queues">} Rights */
 

@@ -1,12 +1,12 @@
 // The choice of the mailbox that sends invitations, password links and notifications.
 
 import { AddressWarning } from "../../cluster/address-warning.js";
-import { field } from "../../components/draft.js";
-import { showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { showForm } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { toast } from "../../components/toast.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
@@ -18,7 +18,7 @@ export async function loadMailboxes() {
   return channels.filter((channel) => channel.email);
 }
 
-/** @param {channels.Channel} mailbox @returns {import("../../components/draft.js").Option} */
+/** @param {channels.Channel} mailbox @returns {import("../../components/forms/draft.js").Option} */
 function optionOf({ account, publicAddress }) {
   const name = accountName(account);
   return [account, publicAddress && publicAddress !== name ? `${name} (${publicAddress})` : name];

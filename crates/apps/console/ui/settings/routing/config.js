@@ -1,7 +1,7 @@
 // Reading and editing the routing configuration.
 
-import { valueAt } from "../../components/draft.js";
-import { connection } from "../../lib/connection.js";
+import { valueAt } from "../../components/forms/draft.js";
+import { connection } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, agentName, hoursName, queueName, readable, siteName, skillName } from "../../lib/names.js";
 
@@ -39,7 +39,7 @@ export function namesIn(config, section) {
 
 /**
  * Returns the text with the changes applied, and everything else as it was.
- * @param {string} toml @param {import("../../components/draft.js").Change[]} changes
+ * @param {string} toml @param {import("../../components/forms/draft.js").Change[]} changes
  */
 export async function editToml(toml, changes) {
   const edits = changes.map(({ path, value }) => ({ path, valueJson: JSON.stringify(value) ?? "" }));

@@ -1,11 +1,11 @@
 // The field for a duration of the routing configuration: a number and a unit.
 
-import { field } from "../../components/draft.js";
+import { field } from "../../components/forms/draft.js";
 import { number } from "../../lib/format.js";
 import { html, useId, useState } from "../../lib/preact.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 
 /** The units, longest first. */
 const UNITS = /** @type {const} */ ([
@@ -37,7 +37,7 @@ export function durationText(text) {
   return number(Number(amount), { style: "unit", unit: unit.unit, unitDisplay: "long" });
 }
 
-/** @param {import("../../components/form-controls.js").ControlProps<string>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<string>} props */
 export function Duration({ spec, value, onChange }) {
   const id = useId();
   const fallback = String(spec.attributes?.placeholder ?? "");

@@ -1,14 +1,14 @@
 // The text editor for the whole routing configuration.
 
 import { me } from "../../app/session.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { Page } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { plain } from "../../components/text/text.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { load, save } from "../../lib/storage.js";

@@ -1,16 +1,16 @@
 // The list and the form for one section of the routing configuration, such as the queues.
 
 import { navigate, route } from "../../app/router.js";
-import { field, useDraft, valueAt } from "../../components/draft.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { copyIdItem, nameField, renameItem, requireUnusedName } from "../../components/naming.js";
+import { copyIdItem, nameField, renameItem, requireUnusedName } from "../../components/forms/naming.js";
 import { AddButton, Page, PageForm, PageSection } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { useQuery } from "../../lib/hooks.js";
 import { deriveId, optionsFor, saveName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";

@@ -6,7 +6,7 @@ import { badge, list } from "../../components/list.js";
 import { Tabs } from "../../components/menu.js";
 import { Page } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { userName } from "../../lib/names.js";

@@ -3,14 +3,14 @@
 // A rule has no ID, so a change finds its rule by content, and fails if another person has changed that rule.
 
 import { navigate } from "../../app/router.js";
-import { field, useDraft, valueAt } from "../../components/draft.js";
-import { confirmAction } from "../../components/form-dialogs.js";
+import { field, useDraft, valueAt } from "../../components/forms/draft.js";
+import { confirmAction } from "../../components/forms/form-dialogs.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { AddButton, Page, PageForm, PageSection } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { optionsFor, queueName, readable } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
 import { typeName } from "../channels/accounts.js";
@@ -22,7 +22,7 @@ import { t } from "./messages.js";
 import { announce, saveRouting } from "./save.js";
 import { PRIORITIES, reference } from "./schemas.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 /**
  * @typedef {{queue?: string, keywords?: string[], channel?: string, language?: string, topic?: string, intents?: string[],
  *   attributes?: Record<string, string[]>, recent?: {within: string}, pattern?: string, when?: string}} Rule

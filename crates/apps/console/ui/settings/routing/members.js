@@ -2,7 +2,7 @@
 //
 // The configuration names a person by their agent, or by their user name if they have no agent.
 
-import { field, valueAt } from "../../components/draft.js";
+import { field, valueAt } from "../../components/forms/draft.js";
 import { agentName, optionsFor, teamName } from "../../lib/names.js";
 import { namesIn } from "./config.js";
 import { t } from "./messages.js";

@@ -1,13 +1,13 @@
 // The last step of a change in the text editor or the history: validate, compare and apply.
 
 import { Dialog } from "../../components/dialog.js";
-import { showDialog } from "../../components/form-dialogs.js";
+import { showDialog } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { whenLoaded } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { agentName, cellNames } from "../../lib/names.js";
 import { html, useMemo, useState } from "../../lib/preact.js";

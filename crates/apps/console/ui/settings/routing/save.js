@@ -1,18 +1,18 @@
 // Applies a form's changes to the routing configuration at once, and explains a refusal in the form's words.
 
 import { navigate } from "../../app/router.js";
-import { valueAt } from "../../components/draft.js";
+import { valueAt } from "../../components/forms/draft.js";
 import { t as common } from "../../components/messages.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { refreshNames } from "../../lib/names.js";
 import { editToml, entryName, loadRouting } from "./config.js";
 import { durationText } from "./duration.js";
 import { t } from "./messages.js";
 import { withSuccessors } from "./successors.js";
 
-/** @typedef {import("../../components/draft.js").Change} Change */
+/** @typedef {import("../../components/forms/draft.js").Change} Change */
 /** @typedef {import("./config.js").Routing} Routing */
 /** Returns the changes for the latest version. It can run more than once. @typedef {(config: unknown, latest: Routing) => Change[]} Edit */
 /** The fields that the user sees, whose paths start at `root`. @typedef {{root: string[], fields: import("../../components/states.js").Labeled[]}} Form */

@@ -1,6 +1,6 @@
 // What the lists and forms show of each section of the routing configuration. The text editor covers all other keys.
 
-import { field, named, valueAt } from "../../components/draft.js";
+import { field, named, valueAt } from "../../components/forms/draft.js";
 import { startingWith } from "../../lib/lists.js";
 import { optionsFor, skillName } from "../../lib/names.js";
 import { LISTS } from "../../lib/server.js";
@@ -10,8 +10,8 @@ import { staffFields } from "./members.js";
 import { t } from "./messages.js";
 import { siteChoiceFields } from "./site-choice.js";
 
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 /** @typedef {Parameters<typeof t>[0]} Key */
 /**
  * @typedef {object} Schema

@@ -1,7 +1,7 @@
 // The choice between balancing a queue across sites and preferring the customer's site. Both are values of `local_wait`.
 
-import { field, valueAt } from "../../components/draft.js";
-import { Field } from "../../components/field.js";
+import { field, valueAt } from "../../components/forms/draft.js";
+import { Field } from "../../components/forms/field.js";
 import { html } from "../../lib/preact.js";
 import { namesIn } from "./config.js";
 import { Duration, duration, isZero } from "./duration.js";
@@ -11,7 +11,7 @@ const PROPOSED_WAIT = "10s";
 /** The input while the user has emptied the wait. An empty input would switch to balancing as they type. */
 const EMPTIED = " ";
 
-/** @param {import("../../components/form-controls.js").ControlProps<string>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<string>} props */
 function SiteChoice({ spec, value, onChange }) {
   const prefersSite = value !== "";
   const wait = duration("local_wait", "localWait", PROPOSED_WAIT, {

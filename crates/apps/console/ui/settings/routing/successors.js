@@ -1,8 +1,8 @@
 // Asks where the tickets of removed queues go.
 
-import { field } from "../../components/draft.js";
-import { ask } from "../../components/form-dialogs.js";
-import { connection } from "../../lib/connection.js";
+import { field } from "../../components/forms/draft.js";
+import { ask } from "../../components/forms/form-dialogs.js";
+import { connection } from "../../lib/api/connection.js";
 import { optionsFor, queueName } from "../../lib/names.js";
 import { namesIn } from "./config.js";
 import { t } from "./messages.js";
@@ -18,7 +18,7 @@ export async function withSuccessors(toml, apply) {
   if (removed.length === 0) return response;
 
   const { json } = await connection.call("ConfigEditorService/EditRoutingConfig", { toml });
-  /** @type {import("../../components/draft.js").Option[]} */
+  /** @type {import("../../components/forms/draft.js").Option[]} */
   const options = [["", t("chooseQueue")], ...optionsFor(namesIn(JSON.parse(json), "queue"), queueName)];
   // A queue's ID can have dots, which a field's path cannot.
   const fields = removed.map(({ path, metadata: { count } }, at) => {

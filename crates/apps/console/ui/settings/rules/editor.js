@@ -1,15 +1,15 @@
 // The form of a rule or a macro, and the preview of a rule.
 
 import { Dialog } from "../../components/dialog.js";
-import { Checkbox, Field, Select } from "../../components/field.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner, PartialBanner } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { itemPath } from "../../inbox/paths.js";
 import { REQUIRED } from "../../inbox/ticket/fields.js";
 import { customerOf } from "../../inbox/ticket/labels.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useAction } from "../../lib/hooks.js";
 import { startingWith } from "../../lib/lists.js";

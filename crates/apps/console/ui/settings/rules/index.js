@@ -1,6 +1,6 @@
 // The lists of rules and of macros. Each list is stored as a whole, with one revision.
 
-import { ask, confirmAction, showDialog } from "../../components/form-dialogs.js";
+import { ask, confirmAction, showDialog } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge, list } from "../../components/list.js";
 import { Menu } from "../../components/menu.js";
@@ -10,8 +10,8 @@ import { whenLoaded } from "../../components/states.js";
 import { toast, toastError } from "../../components/toast.js";
 import { refreshLists } from "../../inbox/catalog.js";
 import { refreshCatalog } from "../../inbox/ticket/data.js";
-import { ApiError } from "../../lib/connect.js";
-import { connection, newId } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

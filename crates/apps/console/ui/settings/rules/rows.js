@@ -1,8 +1,8 @@
 // The rows of conditions and of actions, which the forms of rules and macros share.
 
-import { field } from "../../components/draft.js";
-import { Field, Select } from "../../components/field.js";
-import { Controls } from "../../components/form-controls.js";
+import { field } from "../../components/forms/draft.js";
+import { Field, Select } from "../../components/forms/field.js";
+import { Controls } from "../../components/forms/form-controls.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { catalog } from "../../inbox/ticket/data.js";
@@ -15,7 +15,7 @@ import { FIELD_PREFIX, THE_CALLER, splitValues } from "./model.js";
 import { actionName, actionOptions, conditionOptions, customField, enumText, fieldName, isTimed } from "./words.js";
 
 /** `typed` is the text of `values` as the user has entered it. @typedef {import("./words.js").Condition & {typed?: string}} Condition */
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 /** @typedef {import("./model.js").ActionRows} ActionRows */
 
 const FIELDS = LISTS["tickets.ConditionField"].filter((field) => field !== "CONDITION_FIELD_CUSTOM");
@@ -63,7 +63,7 @@ function blankConditions(trigger) {
 
 /** One control whose value the caller keeps. @param {{spec: FieldSpec, value: unknown, onChange: (value: string | string[]) => void}} props */
 function Control({ spec, value, onChange }) {
-  /** @type {import("../../components/draft.js").Draft} */
+  /** @type {import("../../components/forms/draft.js").Draft} */
   const draft = {
     changes: [],
     values: {},

@@ -1,6 +1,6 @@
 // Triggers, conditions and actions in words, and the values that each of them offers.
 
-import { named } from "../../components/draft.js";
+import { named } from "../../components/forms/draft.js";
 import { choiceLabel, settings as deskSettings } from "../../inbox/catalog.js";
 import { catalog } from "../../inbox/ticket/data.js";
 import {
@@ -20,7 +20,7 @@ import { LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 import { FIELD_PREFIX, NO_ASSIGNEE, THE_ASSIGNEE, THE_CALLER, toRows } from "./model.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 /** @typedef {Input<tickets.RuleCondition>} Condition */
 
 /** The choices that only an admin can load. */

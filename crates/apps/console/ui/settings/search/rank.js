@@ -1,6 +1,6 @@
 // Orders settings by how well they match the words that someone has typed.
 
-import { folded } from "../../lib/words.js";
+import { folded } from "../../lib/text/words.js";
 
 /** Scripts that put no spaces between words. */
 const UNSPACED = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}]/u;

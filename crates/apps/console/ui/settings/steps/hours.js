@@ -1,6 +1,6 @@
 // The "Opening hours" step of the Get started page.
 
-import { valueAt } from "../../components/draft.js";
+import { valueAt } from "../../components/forms/draft.js";
 import { html } from "../../lib/preact.js";
 import { HoursForm, loadSchedule, queuesWith } from "../hours/form.js";
 import { WeekPicture } from "../hours/grid.js";

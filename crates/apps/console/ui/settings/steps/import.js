@@ -1,6 +1,6 @@
 // The step "Import from another help desk".
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { html } from "../../lib/preact.js";
 import { Importer } from "../import/index.js";
 import { t } from "../import/messages.js";

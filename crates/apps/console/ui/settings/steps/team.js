@@ -1,8 +1,8 @@
 // The step that invites the team.
 
-import { useDraft } from "../../components/draft.js";
-import { Controls } from "../../components/form-controls.js";
-import { plain } from "../../components/text.js";
+import { useDraft } from "../../components/forms/draft.js";
+import { Controls } from "../../components/forms/form-controls.js";
+import { plain } from "../../components/text/text.js";
 import { toastError } from "../../components/toast.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/preact.js";

@@ -1,14 +1,14 @@
 // The settings of tickets. All pages edit one object, which has one revision.
 
-import { field } from "../../components/draft.js";
-import { confirmAction, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { confirmAction, showForm } from "../../components/forms/form-dialogs.js";
 import { list } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
-import { copyIdItem } from "../../components/naming.js";
+import { copyIdItem } from "../../components/forms/naming.js";
 import { AddButton, Page, PageSection, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast, toastError } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { useQuery } from "../../lib/hooks.js";
 import { deriveId } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

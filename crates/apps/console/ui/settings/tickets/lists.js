@@ -1,6 +1,6 @@
 // The lists in the settings of tickets: the columns of each table, and the fields of each form.
 
-import { field } from "../../components/draft.js";
+import { field } from "../../components/forms/draft.js";
 import { catalog } from "../../inbox/ticket/data.js";
 import { REQUIRED, conditionFields } from "../../inbox/ticket/fields.js";
 import { label, nameIn } from "../../inbox/ticket/labels.js";
@@ -10,7 +10,7 @@ import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/forms/draft.js").FieldSpec} FieldSpec */
 /** @typedef {Parameters<typeof t>[0]} Key */
 /**
  * @template Entry
@@ -24,7 +24,7 @@ import { t } from "./messages.js";
 const MINUTES_MAX = LIMITS["tickets.SlaPolicy.resolution_minutes.max"];
 const FIELD_KINDS = LISTS["tickets.FieldKind"];
 
-/** @param {readonly Key[]} keys @returns {import("../../components/draft.js").Option[]} */
+/** @param {readonly Key[]} keys @returns {import("../../components/forms/draft.js").Option[]} */
 const optionsOf = (keys) => keys.map((key) => [key, t(key)]);
 /** @param {readonly Key[]} keys @param {string} value */
 const optionName = (keys, value) => optionsOf(keys).find(([key]) => key === value)?.[1] ?? value;

@@ -1,6 +1,6 @@
 // The settings section for phone calls: the Asterisks, and what applies to all lines.
 
-import { field } from "../../components/draft.js";
+import { field } from "../../components/forms/draft.js";
 import { icon } from "../../components/icon.js";
 import { badge } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
@@ -8,7 +8,7 @@ import { Page, PageForm, Panel, useRevisionDraft } from "../../components/page.j
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { refreshSoftphone } from "../../inbox/voice/softphone.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

@@ -1,12 +1,12 @@
 // The form for one phone line: its numbers, and what its callers hear.
 
-import { field, named, valueAt } from "../../components/draft.js";
+import { field, named, valueAt } from "../../components/forms/draft.js";
 import { t as common } from "../../components/messages.js";
 import { PageForm, useRevisionDraft } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { refreshSoftphone } from "../../inbox/voice/softphone.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, hoursName, optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
@@ -25,7 +25,7 @@ import { MenusControl, StepControl } from "./steps.js";
 /** @typedef {import("./steps.js").LineContext} LineContext */
 /** @typedef {import("./model.js").Form} Form */
 
-/** @param {import("../../components/form-controls.js").ControlProps<voice.Prompt>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<voice.Prompt>} props */
 function PromptField({ spec: { label, hint, attributes }, value, onChange }) {
   const { context, error } = /** @type {{context: LineContext, error?: string}} */ (attributes);
   return html`<${PromptControl} label=${label} hint=${hint} error=${error} canSpeak=${context.canSpeak} value=${value} onChange=${onChange} />`;
@@ -34,7 +34,7 @@ function PromptField({ spec: { label, hint, attributes }, value, onChange }) {
 /** Returns a field whose value is an object. @param {LineContext} context @param {Function} Control */
 const fieldWith =
   (context, Control) =>
-  /** @param {string} path @param {string} label @param {Partial<import("../../components/draft.js").FieldSpec>} [rest] */
+  /** @param {string} path @param {string} label @param {Partial<import("../../components/forms/draft.js").FieldSpec>} [rest] */
   (path, label, rest) =>
     field(path, label, { kind: "rows", Control, attributes: { context }, ...rest });
 
@@ -60,7 +60,10 @@ function numbersGroup(config, context) {
 /** @param {LineContext} context @returns {FieldGroup} */
 function waitingGroup(context) {
   const prompt = fieldWith(context, PromptField);
-  const options = /** @type {import("../../components/draft.js").Option[]} */ ([["", shared("off")], ...named(KEYS)]);
+  const options = /** @type {import("../../components/forms/draft.js").Option[]} */ ([
+    ["", shared("off")],
+    ...named(KEYS),
+  ]);
   const has = (/** @type {string} */ key) => (/** @type {unknown} */ form) => !!valueAt(form, ["waiting", key]);
   return {
     title: t("waiting"),

@@ -1,7 +1,7 @@
 // Shows the server's refusal of a form beside the field that it names.
 
 import { errorText } from "../../components/states.js";
-import { ApiError } from "../../lib/connect.js";
+import { ApiError } from "../../lib/api/connect.js";
 import { useState } from "../../lib/preact.js";
 import { isWithin } from "./model.js";
 
@@ -45,7 +45,7 @@ export function useProblems(submit, draft) {
 
 /** Gives each text field and select its error. @param {FieldGroup[]} groups @param {ProblemAt} problemAt @returns {FieldGroup[]} */
 export function withProblems(groups, problemAt) {
-  /** @param {import("../../components/draft.js").FieldSpec} spec */
+  /** @param {import("../../components/forms/draft.js").FieldSpec} spec */
   function marked(spec) {
     const error = problemAt(spec.path.join("."), spec.label);
     if (!error) return spec;

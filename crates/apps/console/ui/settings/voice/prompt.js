@@ -3,11 +3,11 @@
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { toast } from "../../components/toast.js";
-import { ApiError } from "../../lib/connect.js";
-import { loadPublicFile } from "../../lib/attachments.js";
-import { connection } from "../../lib/connection.js";
+import { ApiError } from "../../lib/api/connect.js";
+import { loadPublicFile } from "../../lib/api/attachments.js";
+import { connection } from "../../lib/api/connection.js";
 import { useAction, useChange } from "../../lib/hooks.js";
 import { html, useEffect, useId, useRef, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";

@@ -1,8 +1,8 @@
 // Each site's Asterisk: its addresses, whether it answers, and how to get its configuration.
 
 import { Dialog } from "../../components/dialog.js";
-import { field } from "../../components/draft.js";
-import { Copyable, confirmAction, showDialog, showForm } from "../../components/form-dialogs.js";
+import { field } from "../../components/forms/draft.js";
+import { Copyable, confirmAction, showDialog, showForm } from "../../components/forms/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { badge } from "../../components/list.js";
 import { Menu } from "../../components/menu.js";
@@ -11,7 +11,7 @@ import { Panel } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { refreshSoftphone } from "../../inbox/voice/softphone.js";
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { optionsFor, siteName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";

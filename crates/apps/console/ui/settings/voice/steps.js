@@ -1,9 +1,9 @@
 // The controls for what happens to a caller: a step, and the menus that steps can lead to.
 
-import { Field } from "../../components/field.js";
+import { Field } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
-import { newId } from "../../lib/connection.js";
+import { newId } from "../../lib/api/connection.js";
 import { html } from "../../lib/preact.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
@@ -12,7 +12,7 @@ import { t } from "./messages.js";
 import { NO_PROMPT, completeStep, freeKeys } from "./model.js";
 import { PromptControl } from "./prompt.js";
 
-/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/forms/draft.js").Option} Option */
 /** @typedef {import("./model.js").Menu} Menu */
 /** @typedef {import("./model.js").Step} Step */
 /** @typedef {{currentTarget: HTMLInputElement}} ControlEvent */
@@ -128,16 +128,16 @@ function MenuFields({ label, path, context, value: menu, onChange, onRemove }) {
   <//>`;
 }
 
-/** @param {import("../../components/draft.js").FieldSpec} spec */
+/** @param {import("../../components/forms/draft.js").FieldSpec} spec */
 const contextOf = (spec) => /** @type {LineContext} */ (spec.attributes?.context);
 
-/** The field's label names the step's prompt. @param {import("../../components/form-controls.js").ControlProps<Step>} props */
+/** The field's label names the step's prompt. @param {import("../../components/forms/form-controls.js").ControlProps<Step>} props */
 export function StepControl({ spec, value, onChange }) {
   return html`<${StepFields} label=${t("then")} promptLabel=${spec.label} path=${spec.path.join(".")} context=${contextOf(spec)}
     value=${value} onChange=${onChange} />`;
 }
 
-/** @param {import("../../components/form-controls.js").ControlProps<Menu[]>} props */
+/** @param {import("../../components/forms/form-controls.js").ControlProps<Menu[]>} props */
 export function MenusControl({ spec, value: menus, onChange }) {
   const add = () =>
     onChange([...menus, { id: newId(), name: "", prompt: NO_PROMPT, options: [], otherwise: completeStep() }]);

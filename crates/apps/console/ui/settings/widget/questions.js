@@ -1,6 +1,6 @@
 // The editors of the pre-chat form's own questions, and of their translations.
 
-import { Checkbox, Field, Select } from "../../components/field.js";
+import { Checkbox, Field, Select } from "../../components/forms/field.js";
 import { icon } from "../../components/icon.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";

@@ -2,8 +2,8 @@
 //
 // Invariant: a call is in progress until the server has been notified of its end, so that request cannot end the next one.
 
-import { toApiError } from "../../lib/connect.js";
-import { connection, newId, sleep } from "../../lib/connection.js";
+import { toApiError } from "../../lib/api/connect.js";
+import { connection, newId, sleep } from "../../lib/api/connection.js";
 import { signal } from "../../lib/preact.js";
 import { AudioLink, audioProblem } from "../../lib/webrtc.js";
 

@@ -1,6 +1,6 @@
 // Tells the visitor and the page what happens: a sound for each reply, the unread count, and the page's events.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { effect, untracked } from "../../lib/preact.js";
 import { playNotes, startAudio } from "../../lib/sound.js";
 import { load, save } from "../../lib/storage.js";

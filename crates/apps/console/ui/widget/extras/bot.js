@@ -1,6 +1,6 @@
 // The bot's choices as buttons, and the button that asks for a person. It loads only where a bot answers.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { stripBidiControls, translator } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";

@@ -2,7 +2,7 @@
 //
 // It asks when the chat's state or agent changes, and after a call. It never polls.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, signal } from "../../lib/preact.js";
 

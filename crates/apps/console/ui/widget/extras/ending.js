@@ -1,6 +1,6 @@
 // Ending a chat, and what follows it: the survey, and a new chat.
 
-import { connection, newId } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useAction } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
 import { Problem, authorName, catchFocus, icon } from "../parts.js";

@@ -1,6 +1,6 @@
 // Loads `widget/help` when the home view opens, if there are public articles.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";

@@ -2,9 +2,9 @@
 //
 // Invariant: what was loaded is stored with its conversation object, which belongs to one person's session.
 
-import { loadRichText } from "../../components/text.js";
-import { connection } from "../../lib/connection.js";
-import { readRows } from "../../lib/pages.js";
+import { loadRichText } from "../../components/text/text.js";
+import { connection } from "../../lib/api/connection.js";
+import { readRows } from "../../lib/api/pages.js";
 import { effect, html, signal, untracked, useEffect } from "../../lib/preact.js";
 import { session as current } from "../session.js";
 

@@ -12,12 +12,12 @@ export { Ended, ConfirmEnd, endText } from "./ending.js";
 export { Help } from "./help.js";
 export { History, hasOtherNews, historyParts, unreadTickets } from "./history.js";
 export { Notices } from "./notices.js";
-export { Offers } from "./offers.js";
+export { Offers } from "./offers/offers.js";
 export { NewReplies } from "./place.js";
 export { Refresh } from "./refresh.js";
-export { SentFile } from "./sent-file.js";
-export { AttachButton, Tray } from "./tray.js";
-export { takeFiles } from "./uploads.js";
+export { SentFile } from "./files/sent-file.js";
+export { AttachButton, Tray } from "./files/tray.js";
+export { takeFiles } from "./files/uploads.js";
 
 /**
  * Loads what the widget imports on first use, because the site that served the page may be gone by then. A part that
@@ -25,8 +25,8 @@ export { takeFiles } from "./uploads.js";
  */
 export function loadOptionalParts() {
   void Promise.allSettled([
-    import("../../components/rich-text.js"),
-    import("../../lib/indicators.js"),
+    import("../../components/text/rich-text.js"),
+    import("../../lib/api/indicators.js"),
     import("../../survey/form.js"),
     import("../call/index.js"),
     import("../help/index.js"),

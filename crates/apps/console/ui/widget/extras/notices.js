@@ -1,7 +1,7 @@
 // The notices of open incidents, kept up to date by a long poll while the panel is in view.
 
 import { Notice } from "../../components/notice.js";
-import { connection, sleep } from "../../lib/connection.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { language } from "../../lib/i18n.js";
 import { html, signal, useEffect, useState } from "../../lib/preact.js";
 import { account } from "../host.js";

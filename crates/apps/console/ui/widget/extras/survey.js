@@ -1,6 +1,6 @@
 // The survey after a chat or a ticket. Its form loads once an agent has joined, or when it is needed.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { effect, html, signal } from "../../lib/preact.js";
 import { session as current } from "../session.js";
 

@@ -1,7 +1,7 @@
 // An article with the vote on it. It covers the home view, which keeps what the customer has typed.
 
-import { Markup } from "../../components/markup.js";
-import { connection } from "../../lib/connection.js";
+import { Markup } from "../../components/text/markup.js";
+import { connection } from "../../lib/api/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";

@@ -1,6 +1,6 @@
 // The search for help articles on the home view. `extras/help.js` loads this folder only if there are public articles.
 
-import { connection, sleep } from "../../lib/connection.js";
+import { connection, sleep } from "../../lib/api/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
@@ -14,7 +14,7 @@ import { t } from "./messages.js";
 const TYPING_MS = 250;
 
 await Promise.all(
-  ["../../components/markup.css", "./help.css"].map(
+  ["../../components/text/markup.css", "./help.css"].map(
     (path) =>
       new Promise((resolve) => {
         document.head.append(

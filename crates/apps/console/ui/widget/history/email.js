@@ -1,7 +1,7 @@
 // The offers to receive a ticket's unread answers, or its transcript, by email.
 
-import { Field } from "../../components/field.js";
-import { connection, newId } from "../../lib/connection.js";
+import { Field } from "../../components/forms/field.js";
+import { connection, newId } from "../../lib/api/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
 import { html, signal, useEffect, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
@@ -34,7 +34,7 @@ export async function giveAddress(session, ticket, address) {
   return email;
 }
 
-/** @param {import("../../lib/connect.js").ApiError} error */
+/** @param {import("../../lib/api/connect.js").ApiError} error */
 function problemText({ reason }) {
   if (reason === "FIELD_INVALID") return t("emailInvalid");
   return reason === "RATE_LIMITED" ? t("emailLimit") : extras("actionFailed");

@@ -1,6 +1,6 @@
 // The list of the customer's conversations and tickets on the home view.
 
-import { plain } from "../../components/text.js";
+import { plain } from "../../components/text/text.js";
 import { dateTime } from "../../lib/format.js";
 import { batch, html, useLayoutEffect, useState } from "../../lib/preact.js";
 import { t as main } from "../messages.js";

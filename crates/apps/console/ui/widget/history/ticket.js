@@ -1,10 +1,10 @@
 // What a ticket adds to the chat view: its messages outside the current conversation, and its status.
 
-import { connection } from "../../lib/connection.js";
+import { connection } from "../../lib/api/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { batch, html, useEffect } from "../../lib/preact.js";
-import { fetchTicketFile } from "../../lib/ticket-files.js";
+import { fetchTicketFile } from "../../lib/api/ticket-files.js";
 import { isFromCustomer } from "../conversation.js";
 import { loadedTicket, refreshTickets, shownTicket } from "../extras/history.js";
 import { useIsVisible } from "../extras/parts.js";

@@ -1,6 +1,6 @@
 // The fields of the pre-chat form. It loads only for a widget that has one.
 
-import { Checkbox, Field } from "../../components/field.js";
+import { Checkbox, Field } from "../../components/forms/field.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
 import { t } from "../messages.js";

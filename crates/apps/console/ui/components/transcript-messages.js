@@ -1,3 +1,0 @@
-import { translator } from "../lib/i18n.js";
-
-export const t = translator("components", "transcript");
