@@ -134,6 +134,13 @@ async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::
     for row in &mut rows {
         for Address { account, customer } in std::mem::take(&mut row.identities) {
             let column = format!("identity.{account}");
+            let customer = match on_email_channel(service, &account, customer).await {
+                Ok(customer) => customer,
+                Err(problem) => {
+                    errors.push(error(row.line, field_invalid(&column, problem).message));
+                    continue;
+                }
+            };
             match service.context.parse_identity(&column, &account, &customer).await {
                 Ok(identity) => row.identities.push(identity),
                 Err(refused) => errors.push(error(row.line, refused.message)),
@@ -141,6 +148,22 @@ async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::
         }
     }
     distinct(rows, errors)
+}
+
+/// Requires an email address on the channels `email` and `email-*`. An import can precede the
+/// mailbox, and until then the account takes any ID.
+async fn on_email_channel(
+    service: &Service,
+    account: &str,
+    given: String,
+) -> Result<String, &'static str> {
+    let routing = service.context.cluster.routing_config();
+    let config = routing.as_deref().and_then(|routing| kit::account_config(routing, account));
+    if config.is_some_and(|config| config.channel.as_str().split('-').next() == Some("email")) {
+        kit::AddressForm::Email.parse(&service.context.env.compute, &given).await
+    } else {
+        Ok(given)
+    }
 }
 
 fn check_header(header: &StringRecord) -> Result<(), String> {

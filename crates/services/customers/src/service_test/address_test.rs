@@ -64,6 +64,16 @@ async fn equal_texts_that_are_no_address_are_not_reported_as_repeats() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn import_requires_email_addresses_before_the_mailbox_is_connected() {
+    let fixture = Fixture::new();
+    fixture.add_account("inbox-us", "email", "web-us");
+    let csv = "name,identity.inbox-us\nAnn,ann@example.com\nSam,not an email\n";
+    let errors = fixture.import(csv).await.errors;
+    let [error] = errors.as_slice() else { panic!("{errors:?}") };
+    assert!(error.line == 3 && error.message.contains("email address"), "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn import_refuses_what_is_no_address_and_names_the_line() {
     let fixture = with_messengers();
     for (account, valid, invalid, problem) in [
