@@ -165,7 +165,7 @@ async fn conversation_of_a_ticket_with_the_former_spelling_joins_the_profile() {
 #[test]
 fn tombstone_finds_its_customer_under_either_spelling() {
     for (erased, stored) in [(GIVEN, REPORTED), (REPORTED, GIVEN)] {
-        let mut search = erasures::IdentitySearch {
+        let mut search = kit::recovery::erasures::IdentitySearch {
             missing: [hash_of(&at(erased))].into(),
             forms: [("whatsapp-us".to_owned(), AddressForm::WhatsApp)].into(),
             ..Default::default()
