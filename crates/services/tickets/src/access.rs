@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod access_test;
+pub(crate) mod customer_access;
 #[cfg(test)]
 mod own_acts_test;
 pub(crate) mod private_queue;
@@ -13,23 +14,24 @@ pub(crate) mod restored;
 #[cfg(test)]
 mod visibility_test;
 
+use customers::{CustomerRequests, RequestVisibility};
 use futures::future::try_join_all;
 use kit::{
-    Address, AgentVisibility, CELL_WAIT, ConversationPrivacy, CustomerRequests, Entity as _, Order,
-    RequestVisibility, Scan, sees_everything,
+    Address, AgentVisibility, CELL_WAIT, ConversationPrivacy, Entity as _, Order, Scan,
+    sees_everything,
 };
 use ports::requests::access::visibility::is_subject_to_privacy;
 use ports::requests::errors::{
     is_conversation_gone, no_routing_config, not_found, permission_denied, quorum_lost,
 };
-use proto_api::v1::{Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal, Role, SupervisorServiceGetTranscriptResponse};
 use tokio::time::timeout;
 
 use crate::Service;
-use crate::link::{Located, REDIRECTS_MAX};
 use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::Policy;
 use crate::stored::TicketRecord;
+use crate::threads::{Located, REDIRECTS_MAX};
 use crate::v1::{NewMail, TicketChannel};
 
 const OUTSIDE: &str =
@@ -291,6 +293,13 @@ impl ConversationPrivacy for Service {
 
 #[async_trait::async_trait]
 impl CustomerRequests for Service {
+    async fn add_replies(
+        &self,
+        page: &mut SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
+        self.complete_transcript(page).await
+    }
+
     async fn request_visibility(
         &self,
         caller: &Principal,
@@ -311,7 +320,7 @@ impl CustomerRequests for Service {
         &self,
         identity: &Address,
         limit: usize,
-    ) -> Result<Vec<kit::ListedTicket>, Refusal> {
+    ) -> Result<Vec<customers::ListedTicket>, Refusal> {
         self.list_tickets_of(identity, limit).await
     }
 }

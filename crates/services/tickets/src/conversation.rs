@@ -9,11 +9,11 @@ mod copy_test;
 pub(crate) mod current;
 #[cfg(test)]
 pub(crate) mod engine_test;
-mod excerpts;
+pub(crate) mod excerpts;
 pub(crate) mod follow;
 pub(crate) mod jobs;
 pub(crate) mod open_request;
-mod phone;
+pub(crate) mod phone;
 #[cfg(test)]
 mod phone_test;
 pub(crate) mod rescan;

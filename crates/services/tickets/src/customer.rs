@@ -36,8 +36,8 @@ use proto_internal::raft::v1::ForwardCall;
 
 use crate::edit::update::public_comment;
 use crate::edit::{Actor, Edit};
-use crate::link::Located;
 use crate::stored::{EntryRecord, TicketRecord};
+use crate::threads::Located;
 use crate::v1::{self, TicketChannel, TicketStatus};
 use crate::views::list::{ENTRIES_PAGE, ENTRIES_PER_PAGE, PAGE, Selection};
 use crate::{Service, Shared};
@@ -211,7 +211,7 @@ impl Service {
         if from == to {
             return Ok(ids.to_vec());
         }
-        let files = self.context.links.files.get()?;
+        let files = &self.files;
         let mut copies = Vec::new();
         for id in ids {
             let (file, bytes) = files.get(from, id).await?;

@@ -17,7 +17,7 @@ mod annotations;
 mod directory;
 mod inbox;
 mod personal_data;
-mod portable;
+pub(crate) mod portable;
 mod replies;
 mod reply_files;
 #[cfg(test)]
@@ -27,9 +27,11 @@ mod settings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::portable::Portable;
+use files::Files;
 use kit::{PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory};
 use proto_api::v1::Refusal;
+
+use crate::Shared;
 
 pub use replies::VARIABLES;
 pub use settings::{DEFAULT_DISPOSITIONS, DEFAULT_NOT_READY_REASONS};
@@ -43,28 +45,28 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 struct Desk {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    tickets: Shared,
+    files: Arc<Files>,
     directory: directory::Cache,
-    /// Keeps the weak reference in `links.personal_data` alive.
+    /// Keeps the weak reference in `context.extensions.personal_data` alive.
     _personal_data: Arc<dyn PersonalData>,
-    /// Keeps the weak reference in `links.portable_replies` alive.
-    _portable: Arc<dyn Portable>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [conversation_tags, kept_files, tickets]);
+pub(crate) fn register(context: &ServiceContext, registry: &mut Registry, tickets: Shared) {
     let personal_data: Arc<dyn PersonalData> =
         Arc::new(personal_data::DeskData(context.store.clone()));
     let link = Arc::downgrade(&personal_data);
-    context.links.personal_data.lock().push(link);
-    let portable: Arc<dyn Portable> = Arc::new(portable::Replies(context.store.clone()));
-    context.links.portable_replies.set(&portable);
-    registry.jobs.push(Arc::new(files::assets::Sweeper::<stored::ReplyFile>::new(context)));
+    context.extensions.personal_data.lock().push(link);
+
+    let files = tickets.files.clone();
+    registry.jobs.push(Arc::new(files::assets::Sweeper::<stored::ReplyFile>::new(files.clone())));
     let desk = Desk {
-        _portable: portable,
         _personal_data: personal_data,
         context: context.clone(),
-        staff,
+        staff: tickets.staff.clone(),
+        tickets,
+        files,
         directory: directory::Cache::default(),
     };
     let handlers = [

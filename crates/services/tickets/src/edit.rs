@@ -32,11 +32,13 @@ mod writes_test;
 
 use std::collections::BTreeSet;
 
+use channels::{OutboxMessage, Purpose};
 use kit::wording::locales;
-use kit::{Event, Headroom, OutboxMessage, Purpose, ReplyWait, Stored, Transaction, not_allowed};
+use kit::{Event, Headroom, Stored, Transaction, not_allowed};
 use mutants::mutant;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Principal, Priority, Refusal, Role};
+use ticket_clock::ReplyWait;
 
 use crate::clock::countdown::earliest;
 use crate::clock::event_facts;

@@ -1,30 +1,30 @@
-//! The service on in-memory stores, with fakes of the engine and of the other services.
+//! The service on in-memory stores, above the real lower services and a fake engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use channels::testing::Neighbors;
+use channels::v1::Acknowledgment;
+use channels::{ChannelInfo, MailboxChoices, OutboxMessage};
+use customers::CustomerProfile;
 use kit::testing::{FixedStaff, WithoutAccount};
-use kit::{
-    Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, CustomerProfile, Customers,
-    Dispatcher, Event, Files, KeptFiles, MINUTE_MS, OutboxMessage, ReplyWait, Snapshot,
-    StaffDirectory as _, TicketClock, Transaction, WaitState,
-};
+use kit::{Address, Dispatcher, Event, MINUTE_MS, Snapshot, StaffDirectory as _};
 use parking_lot::Mutex;
-use ports::requests::errors::not_found;
 use ports::requests::methods::{BoundHandlers as _, Handlers};
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 pub(crate) use service_testkit::customer_principal as customer;
-use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
+use ticket_clock::{ReplyWait, TicketClock, WaitState};
 use types::ids::HoursId;
 use types::routing_config::HoursConfig;
 
 use crate::conversation::engine_test::{Engine, declare_reads, declare_writes};
 use crate::edit::Actor;
 use crate::views::node_test::Node;
-use crate::{Service, Shared, v1};
+use crate::{CallFacts, Calls, Service, Shared, v1};
 
 /// The account that has the adapter of a messenger.
 pub(crate) const MESSENGER: &str = "wechat-cn";
@@ -75,71 +75,26 @@ impl kit::StaffDirectory for Directory {
     }
 }
 
-/// The other services. The accounts `mail-*` and [`MESSENGER`] have adapters. `mail-us` is a verified
-/// identity of Ann on `web-us`, and Zoe has a merged profile.
+/// The services above this one.
 #[derive(Default)]
 pub(crate) struct Others {
-    /// The outbox, by thread and sequence number.
-    outbox: Mutex<BTreeMap<(String, u32), OutboxMessage>>,
-    /// The ticket and the ID of each kept file, with a slash between them.
-    pub(crate) kept: Mutex<Vec<String>>,
-    /// The mailbox of every chat, unless that is `mail-us`.
-    pub(crate) mailbox: Mutex<Option<kit::SendingMailbox>>,
-    /// The HTML that was stored last.
-    html: Mutex<Bytes>,
+    /// True while no admin has chosen `mail-us` as the mailbox of the chats.
+    pub(crate) is_mailbox_undecided: Mutex<bool>,
     /// The latest call of every conversation on [`LINE`].
     pub(crate) call: Mutex<CallFacts>,
 }
 
 fn is_for_staff(message: &OutboxMessage) -> bool {
-    message.thread.starts_with(kit::STAFF_THREAD_PREFIX)
+    message.thread.starts_with(channels::STAFF_THREAD_PREFIX)
 }
 
 pub(crate) fn address(account: &str, customer: &str) -> Address {
     Address { account: account.to_owned(), customer: customer.to_owned() }
 }
 
-#[async_trait::async_trait]
-impl Channels for Others {
-    fn info(&self, account: &str) -> Option<ChannelInfo> {
-        let is_email = account.starts_with("mail-");
-        let public_address = "help@acme.example".to_owned();
-        let is_whatsapp = account == "whatsapp";
-        let info = ChannelInfo {
-            adapter: if is_whatsapp { account } else { "" }.to_owned(),
-            is_email,
-            sends_staff_mail: account == "mail-de",
-            public_address,
-            aliases: vec!["billing@acme.example".to_owned()],
-            ..ChannelInfo::default()
-        };
-        (is_email || is_whatsapp || account == MESSENGER).then_some(info)
-    }
-    fn acknowledgment(&self, request: &kit::NewRequest<'_>) -> Option<String> {
-        (request.account == "mail-de").then(|| format!("Your number is {}.", request.number))
-    }
-    fn own_addresses(&self) -> Vec<String> {
-        ["help", "billing", "sales"].map(|name| format!("{name}@acme.example")).into()
-    }
-    fn mailbox_for(&self, _: &str, _: &str) -> kit::SendingMailbox {
-        let usual = kit::SendingMailbox::Account("mail-us".to_owned());
-        self.mailbox.lock().clone().unwrap_or(usual)
-    }
-    fn enqueue(&self, _: &mut Transaction, message: &OutboxMessage) {
-        self.outbox.lock().insert((message.thread.clone(), message.sequence), message.clone());
-    }
-    async fn cancel(
-        &self,
-        _: &mut Transaction,
-        _: u32,
-        thread: &str,
-        sequence: u32,
-    ) -> Result<(), Refusal> {
-        self.outbox.lock().remove(&(thread.to_owned(), sequence));
-        Ok(())
-    }
-    async fn send(&self, _: &Address, _: kit::CodeMessage<'_>) -> Result<(), Refusal> {
-        Ok(())
+impl MailboxChoices for Others {
+    fn chosen_mailbox(&self, _: &str) -> Option<String> {
+        (!*self.is_mailbox_undecided.lock()).then(|| "mail-us".to_owned())
     }
 }
 
@@ -150,82 +105,47 @@ impl Calls for Others {
     }
 }
 
-#[async_trait::async_trait]
-impl Customers for Others {
-    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        if identity.customer == "silent" {
-            std::future::pending::<()>().await;
-        }
-        if *identity == address("web-us", "vera") {
-            let verified = vec![address("mail-de", VERA), address("mail-us", VERA)];
-            return Ok(Some(CustomerProfile { verified, ..CustomerProfile::default() }));
-        }
-        if *identity == address("web-us", "kim") {
-            let claimed = vec![address("web-us", "accomplice")];
-            let identities = [vec![identity.clone()], claimed.clone()].concat();
-            return Ok(Some(CustomerProfile { identities, claimed, ..CustomerProfile::default() }));
-        }
-        let merged =
-            ["web-us", "mail-us", "mail-de"].map(|account| address(account, &identity.customer));
-        if identity.customer.starts_with("zoe") && merged.contains(identity) {
-            return Ok(Some(CustomerProfile {
-                level: "gold".to_owned(),
-                identities: merged.into(),
-                ..CustomerProfile::default()
-            }));
-        }
-        Ok((*identity == address("web-us", "ann")).then(|| CustomerProfile {
-            verified: vec![address("mail-us", "ann")],
-            language: "de".to_owned(),
-            ..CustomerProfile::default()
-        }))
+/// Gives the accounts `mail-*`, `whatsapp` and [`MESSENGER`] their adapters. `mail-de` writes to staff,
+/// and acknowledges mail.
+fn add_accounts(lower: &Neighbors) {
+    for account in ["mail-us", "mail-de", "mail-cn", "mail-vip", "whatsapp", MESSENGER] {
+        let info = ChannelInfo {
+            adapter: if account == "whatsapp" { account } else { "" }.to_owned(),
+            is_email: account.starts_with("mail-"),
+            sends_staff_mail: account == "mail-de",
+            public_address: "help@acme.example".to_owned(),
+            aliases: vec!["billing@acme.example".to_owned()],
+            ..ChannelInfo::default()
+        };
+        lower.add_account(account, info);
     }
+    lower.edit_account("mail-de", |settings| {
+        let text = "Your number is {number}.".to_owned();
+        settings.acknowledgment =
+            Some(Acknowledgment { enabled: true, text, ..Default::default() });
+        settings.aliases.push("sales@acme.example".to_owned());
+    });
 }
 
-#[async_trait::async_trait]
-impl Files for Others {
-    fn size_bytes_max(&self) -> u64 {
-        1_000
-    }
-    async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
-        match name {
-            "imported.txt" => Ok(Attachment { id: name.to_owned(), ..Attachment::default() }),
-            _ => Err(not_found("file", name)),
-        }
-    }
-    async fn put_mail(&self, _: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
-        *self.html.lock() = bytes;
-        Ok(Attachment { id: name.to_owned(), ..Attachment::default() })
-    }
-    async fn get(&self, _: &Address, _: &str) -> Result<(Attachment, Bytes), Refusal> {
-        Ok((Attachment::default(), self.html.lock().clone()))
-    }
-    fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
-        Ok(format!("https://files/{id}"))
-    }
-}
+/// Ann and Vera have verified identities, Kim's profile claims one, and Zoe has a merged profile.
+fn add_profiles(lower: &Neighbors) {
+    let verified = vec![address("web-us", "ann"), address("mail-us", "ann")];
+    let language = "de".to_owned();
+    lower.add_profile(&CustomerProfile { verified, language, ..CustomerProfile::default() });
 
-#[async_trait::async_trait]
-impl KeptFiles for Others {
-    async fn keep(&self, _: &Address, id: &str, ticket_id: &str) -> Result<Attachment, Refusal> {
-        self.kept.lock().push(format!("{ticket_id}/{id}"));
-        Ok(Attachment { id: id.to_owned(), ..Attachment::default() })
-    }
-    async fn check_access(&self, _: &Principal, _: &Address, id: &str) -> Result<(), Refusal> {
-        if id == "9f".repeat(32) { Err(not_found("file", id)) } else { Ok(()) }
-    }
-    async fn release(&self, _: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {
-        self.kept.lock().retain(|kept| *kept != format!("{ticket_id}/{id}"));
-        Ok(())
-    }
-    async fn put_asset(&self, _: AssetKind, _: Bytes) -> Result<Attachment, Refusal> {
-        Err(not_found("file", "asset"))
-    }
-    async fn get_asset(&self, _: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        Err(not_found("file", id))
-    }
-    async fn delete_asset(&self, _: AssetKind, _: &str) -> Result<(), Refusal> {
-        Ok(())
+    let verified =
+        vec![address("web-us", "vera"), address("mail-de", VERA), address("mail-us", VERA)];
+    lower.add_profile(&CustomerProfile { verified, ..CustomerProfile::default() });
+
+    let identities = vec![address("web-us", "kim")];
+    let claimed = vec![address("web-us", "accomplice")];
+    lower.add_profile(&CustomerProfile { identities, claimed, ..CustomerProfile::default() });
+
+    for name in ["zoe", "zoe@example.com"] {
+        let identities =
+            ["web-us", "mail-us", "mail-de"].map(|account| address(account, name)).into();
+        let level = "gold".to_owned();
+        lower.add_profile(&CustomerProfile { identities, level, ..CustomerProfile::default() });
     }
 }
 
@@ -298,13 +218,18 @@ impl Fixture {
         node.add_account(LINE, "voice", "web-us");
         node.add_account("mail-vip", "email", "mail-us");
         node.cluster.place_accounts("-de", &[2]);
-        let others = Arc::new(Others::default());
-        provide!(node, others, [calls, channels, customers, files, kept_files]);
+
         let directory = Arc::new(Directory::default());
-        crate::register(&node.context, &mut node.registry, directory.clone());
+        let node = Node::with(node, directory.clone());
+        let service = node.service.clone();
+        add_accounts(&node.lower);
+        add_profiles(&node.lower);
+        let others = Arc::new(Others::default());
+        service.calls.set(&(others.clone() as _));
+        service.channels.mailbox_choices.set(&(others.clone() as _));
         node.start_runner();
+
         let engine = Arc::new(Engine::new(node.memory.clone(), node.context.env.clock.clone()));
-        let service = Arc::new(Service::new(node.context.clone(), directory.clone()));
         let api = Arc::new(Api {
             engine: (Handlers::new(&[declare_reads, declare_writes]), engine.clone()),
             service: (Handlers::new(crate::HANDLERS), service.clone()),
@@ -314,7 +239,7 @@ impl Fixture {
         Self {
             api,
             service,
-            node: Node { node },
+            node,
             engine,
             handlers: Handlers::new(crate::HANDLERS),
             others,
@@ -331,7 +256,7 @@ impl Fixture {
     pub(crate) fn remove_account(&mut self, account: &'static str) {
         let mut context = self.service.context.clone();
         context.cluster = Arc::new(WithoutAccount(context.cluster.clone(), account));
-        self.service = Arc::new(Service::new(context, Arc::new(STAFF)));
+        self.service = Service::above(&self.node.lower, context, Arc::new(STAFF));
     }
 
     pub(crate) async fn call_as<R: Rpc>(
@@ -421,14 +346,31 @@ impl Fixture {
         comments.map(|entry| entry.text).collect()
     }
 
+    fn outbox(&self) -> Vec<OutboxMessage> {
+        let mut messages = self.node.lower.outbox();
+        messages.sort_by_key(|message| (message.thread.clone(), message.sequence));
+        messages
+    }
+
+    /// Stores a customer's file with this text, and returns its ID.
+    pub(crate) async fn put_file(&self, owner: &Address, text: &str) -> String {
+        let bytes = Bytes::from(text.to_owned());
+        self.service.files.put(owner, "file.txt", bytes).await.unwrap().id
+    }
+
+    /// Returns true if a ticket has a hold on a file.
+    pub(crate) fn keeps(&self, ticket_id: &str, file_id: &str) -> bool {
+        self.node.lower.kept_files().contains(&format!("{ticket_id}/{file_id}"))
+    }
+
     /// Returns the notifications that were mailed to staff.
     pub(crate) fn staff_mail(&self) -> Vec<OutboxMessage> {
-        self.others.outbox.lock().values().filter(|sent| is_for_staff(sent)).cloned().collect()
+        self.outbox().into_iter().filter(is_for_staff).collect()
     }
 
     /// Returns the messages to customers in the outbox, by ticket and sequence number.
     pub(crate) fn sent(&self) -> Vec<OutboxMessage> {
-        self.others.outbox.lock().values().filter(|sent| !is_for_staff(sent)).cloned().collect()
+        self.outbox().into_iter().filter(|sent| !is_for_staff(sent)).collect()
     }
 
     pub(crate) async fn ticket(&self, id: &str) -> v1::Ticket {

@@ -14,16 +14,17 @@ mod imported;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use channels::ChannelInfo;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kit::portable::{
+use interchange::{
     Author, Exported, File, ImportRun, Item, MESSENGERS, Message, Outcome, Portable, Status,
     Thread, Verdict, commit_together, permanent_problem,
 };
 use kit::recovery::erasures::Tombstone;
 use kit::{
-    Address, ChannelInfo, DAY_MS, DataClass, Entity as _, Order, Retention, Scan, Stored,
-    Transaction, contended, truncate,
+    Address, DAY_MS, DataClass, Entity as _, Order, Retention, Scan, Stored, Transaction,
+    contended, truncate,
 };
 use parking_lot::Mutex;
 use ports::requests::errors::{internal, no_routing_config};
@@ -37,11 +38,11 @@ use crate::import::imported::{
     ENTRIES_BYTES_MAX, KEY_BYTES, Timeline, comment, first_record, import_key, start_over,
     stored_bytes, take_values,
 };
-use crate::link::{FILES_MAX, JOIN_WINDOW_MS, Located, NAMESAKES_MAX};
 use crate::model::entities::{customer_key, mail_key, parts};
 use crate::model::policy::Policy;
 use crate::model::start::MAIL_ID_BYTES_MAX;
 use crate::stored::{DeletedImport, EntryRecord, Job, LatestTicket, Restatement, TicketRecord};
+use crate::threads::{FILES_MAX, JOIN_WINDOW_MS, Located, NAMESAKES_MAX};
 use crate::v1::{EntryKind, Ticket, TicketAttachment, TicketChannel, TicketStatus};
 
 const CONCURRENT_THREADS: usize = 64;
@@ -226,9 +227,9 @@ impl Service {
         let _permit = batch.transfers.acquire().await;
         let owner = ticket.identity();
         let bytes = batch.run.content(file).await?;
-        let files = self.context.links.files.get()?;
+        let files = &self.files;
         let stored = files.put(&owner, &file.name, bytes).await?;
-        self.context.links.kept_files.get()?.keep(&owner, &stored.id, &ticket.ticket_id).await?;
+        self.files.keep(&owner, &stored.id, &ticket.ticket_id).await?;
         Ok(TicketAttachment {
             content_id: truncate(&file.reference, MAIL_ID_BYTES_MAX).to_owned(),
             ..TicketAttachment::from_file(stored)
@@ -237,7 +238,7 @@ impl Service {
 
     /// Counts a file as storing it would. One that an API has is neither fetched nor checked.
     async fn count_file(&self, file: &File, outcome: &mut Outcome) -> Result<(), Refusal> {
-        let files = self.context.links.files.get()?;
+        let files = &self.files;
         if file.url.is_empty()
             && let Err(refused) = files.check(&file.name, &file.data).await
         {
@@ -285,8 +286,8 @@ impl Service {
         let sanitize = move || channel_adapter::html::sanitize(&html);
         let clean = Bytes::from(self.context.env.compute.run(sanitize).await);
         let owner = ticket.identity();
-        let stored = self.context.links.files.get()?.put_mail(&owner, "mail.html", clean).await?;
-        self.context.links.kept_files.get()?.keep(&owner, &stored.id, &ticket.ticket_id).await
+        let stored = self.files.put_mail(&owner, "mail.html", clean).await?;
+        self.files.keep(&owner, &stored.id, &ticket.ticket_id).await
     }
 
     /// Returns a message's entry, after storing its files.
@@ -416,7 +417,7 @@ impl Service {
         commit_together(&self.context.store, Vec::from_iter(writes)).await?;
         if !batch.run.is_dry() && former != thread.customer.to_address() {
             for file_id in &timeline.file_ids {
-                self.context.links.kept_files.get()?.release(&former, file_id, &id).await?;
+                self.files.release(&former, file_id, &id).await?;
             }
         }
         Ok((outcome, None))
@@ -495,7 +496,7 @@ impl Service {
         let is_email = kind == Some("email");
         let is_awaited = is_email || kind.is_some_and(|kind| MESSENGERS.contains(&kind));
         let awaited = is_awaited.then(|| ChannelInfo { is_email, ..ChannelInfo::default() });
-        Ok(self.context.links.channels.get()?.info(id).or(awaited))
+        Ok(self.channels.info(id).or(awaited))
     }
 
     /// Sets the channel on which a ticket is answered.
@@ -541,7 +542,7 @@ impl Service {
         let Some(last) = messages.rfind(|message| message.author == Author::Customer) else {
             return Ok(());
         };
-        self.context.links.channels.get()?.note_imported_message(&customer, last.created_ms).await
+        self.channels.note_imported_message(&customer, last.created_ms).await
     }
 
     /// Returns `None` if the thread must wait for a later round.

@@ -9,7 +9,8 @@
 //! - States: [`model::state`] has them, and `close` what a conversation's end does.
 //! - Pure rules: `edit`, `messages`, `mail`, `copy` and `search_index`.
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
-//!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
+//!   `notifications`, `files` and `settings`. Other services use the methods of [`Tickets`], and the
+//!   channels use `threads`.
 //! - What people have read: `seen` guards every change of the status, and detects colliding replies.
 //! - What people have not sent yet: `drafts`.
 //! - Removing what was written: `redact` starts the jobs of [`redaction`].
@@ -41,14 +42,15 @@ mod assignment;
 mod clock;
 mod conversation;
 mod customer;
+pub mod daily_limits;
 pub mod desk;
 mod edit;
 #[cfg(test)]
 mod fixture_test;
+mod handle;
 mod import;
 mod inbox;
 mod integration;
-mod link;
 pub mod model;
 pub mod notifications;
 mod redaction;
@@ -59,14 +61,20 @@ pub mod search;
 mod service_test;
 mod settings;
 mod spam;
+pub mod speakers;
 pub mod testing;
+mod threads;
 mod views;
 
 use std::sync::Arc;
 
+use channels::Channels;
+use customers::{CustomerProfile, Customers};
+use files::Files;
+use interchange::Portable;
 use kit::{
-    Address, CELL_WAIT, CustomerProfile, Entity as _, PersonalData, Registry, SearchSource,
-    SerialNumbers, ServiceContext, StaffDirectory, Stored, Tickets, Transaction, principal,
+    Address, CELL_WAIT, Entity as _, LateBound, PersonalData, Registry, SerialNumbers,
+    ServiceContext, StaffDirectory, Stored, Transaction, principal,
 };
 use ports::requests::errors::{not_found, quorum_lost};
 use proto_api::v1::Refusal;
@@ -76,9 +84,15 @@ use tokio::time::timeout;
 use crate::edit::{Actor, Edit, Finished};
 use crate::model::policy::{self, Policy};
 use crate::model::settings::SETTINGS_ID;
+use crate::search::query::Search;
 use crate::stored::{SettingsRecord, TicketRecord};
 
+pub use self::access::customer_access::CustomerAccess;
+pub use self::conversation::excerpts::Dialogue;
+pub use self::conversation::phone::{CallFacts, Calls, caller_label};
+pub use self::handle::{ChatMention, NewTicket, TicketOrigin, TicketSummary};
 pub use self::reply::signature::{LOGO_BYTES_MAX, SIGNATURE_VARIABLES};
+pub use self::search::Cells;
 
 kit::include_messages!("antiphon.tickets");
 
@@ -94,62 +108,86 @@ pub use self::store::v1 as stored;
 /// The state of the handlers, the worker and the timers.
 type Shared = Arc<Service>;
 
-struct Service {
+/// The service's state on one node, and the handle through which other services use it.
+pub struct Service {
+    /// The phone calls, which the voice service binds.
+    pub calls: LateBound<dyn Calls>,
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    files: Arc<Files>,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
+    /// The full-text index, which in turn reads the tickets.
+    search: LateBound<dyn Search>,
     numbers: SerialNumbers,
     push_clients: platform::outbound::http::Clients,
     backlog: kit::SharedRead<Arc<views::Backlog>>,
     saved_words: views::saved_searches::WordsCache,
 }
 
-/// What the layers below the services ask about tickets.
-pub struct Ports {
-    /// Tells cells which conversations belong to private tickets.
-    pub privacy: Arc<dyn kit::ConversationPrivacy>,
-    /// Provides for the tickets of a queue that the control group removes.
-    pub queues: Arc<dyn kit::QueueTickets>,
+/// What the tickets depend on.
+pub struct Deps {
+    /// The staff's accounts.
+    pub staff: Arc<dyn StaffDirectory>,
+    /// The nodes that can search each cell.
+    pub cells: Arc<dyn Cells>,
+    /// The attachments.
+    pub files: Arc<Files>,
+    /// The profiles, and the forms of addresses.
+    pub customers: Arc<Customers>,
+    /// The channel accounts and the outbox.
+    pub channels: Arc<Channels>,
 }
 
-/// Adds the service to a node.
-pub fn register(
-    context: &ServiceContext,
-    registry: &mut Registry,
-    staff: Arc<dyn StaffDirectory>,
-) -> Ports {
-    kit::use_links!(registry, context.links, [channels, customers, files, kept_files, search]);
+/// Adds the tickets, their search and the agents' desk to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -> Arc<Tickets> {
+    let Deps { staff, cells, files, customers, channels } = deps;
+    let service = Arc::new(Service::new(context.clone(), staff, files, customers, channels));
+    install(&service, registry);
+    search::register(&service, cells);
+    desk::register(context, registry, service.clone());
+    service
+}
+
+/// Returns the block list's part in the imports and exports of a whole help desk.
+pub fn portable_blocks(tickets: &Arc<Tickets>) -> Arc<dyn Portable> {
+    Arc::new(spam::portable_blocks::Blocks(tickets.clone()))
+}
+
+/// Like [`portable_blocks`], for the canned replies.
+pub fn portable_replies(tickets: &Arc<Tickets>) -> Arc<dyn Portable> {
+    Arc::new(desk::portable::Replies(tickets.context.store.clone()))
+}
+
+/// Adds the tickets' own RPCs and background work.
+fn install(service: &Shared, registry: &mut Registry) {
+    let context = &service.context;
     context.outlives_former_period::<stored::DraftRecord>(|_| {});
-    context.index_addresses::<stored::TicketRecord>();
-    context.index_addresses::<stored::ReplyAddress>();
-    context.index_addresses::<stored::EntryRecord>();
-    let links = &context.links;
-    let context = context.clone();
-    let service = Arc::new(Service::new(context, staff));
-    links.tickets.set(&(service.clone() as Arc<dyn Tickets>));
-    let privacy: Arc<dyn kit::ConversationPrivacy> = service.clone();
-    links.conversation_privacy.set(&privacy);
-    links.conversation_tags.set(&(service.clone() as _));
-    links.customer_requests.set(&(service.clone() as _));
-    links.dialogues.set(&(service.clone() as _));
-    links.file_keepers.set(&(service.clone() as _));
-    links.portable_threads.set(&(service.clone() as _));
-    let blocks = Arc::new(spam::portable_blocks::Blocks(service.clone()));
-    links.portable_blocks.set_owned(&service.context, blocks);
+    customers::index_addresses::<stored::TicketRecord>(context);
+    customers::index_addresses::<stored::ReplyAddress>(context);
+    customers::index_addresses::<stored::EntryRecord>(context);
+
+    // The lower layers reach the tickets through these.
+    context.privacy.set(&(service.clone() as _));
+    service.files.keepers.set(&(service.clone() as _));
+    service.customers.requests.set(&(service.clone() as _));
+    service.channels.tickets.set(&(service.clone() as _));
+
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
-    let source: Arc<dyn SearchSource> = service.clone();
-    links.search_sources.lock().push(Arc::downgrade(&source));
-    service.context.repeats_endings(access::restored::REMOVED_DEVICE, &service);
-    service.context.repeats_endings(access::restored::PRIVATE_TICKET, &service);
-    inbox::register(&service, registry);
-    integration::register(&service.context, registry);
-    redaction::register(&service.context, registry);
-    service.context.env.edge.spawn("ticket planner", clock::replan::run(service.clone())).detach();
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.repeats_endings(access::restored::REMOVED_DEVICE, service);
+    context.repeats_endings(access::restored::PRIVATE_TICKET, service);
+
+    inbox::register(service, registry);
+    integration::register(context, registry);
+    redaction::register(service, registry);
+    context.env.edge.spawn("ticket planner", clock::replan::run(service.clone())).detach();
     let mover = service.clone();
-    service.context.move_text_with("move saved searches and blocked addresses", move || {
+    context.move_text_with("move saved searches and blocked addresses", move || {
         let service = mover.clone();
         async move { service.move_saved_words().await.and(service.move_block_values().await) }
     });
+
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(reply::files::router(service.clone()));
     let jobs = Arc::new(conversation::jobs::Jobs(service.clone()));
@@ -162,7 +200,6 @@ pub fn register(
     registry.jobs.push(Arc::new(conversation::rescan::Rescanner(service.clone())));
     registry.jobs.push(Arc::new(clock::restate::RestatementJob(service.clone())));
     registry.jobs.push(Arc::new(clock::lifecycle::Lifecycle(service.clone())));
-    Ports { privacy, queues: service }
 }
 
 const HANDLERS: &[kit::Declare<Shared>] = &[
@@ -194,11 +231,41 @@ const HANDLERS: &[kit::Declare<Shared>] = &[
     views::declare,
 ];
 
+/// Returns the current time, and the configuration from the local replica.
+fn current_policy(
+    context: &ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+    channels: Option<Arc<Channels>>,
+) -> Result<Policy, Refusal> {
+    let stored = context.store.local_settings::<SettingsRecord>(SETTINGS_ID)?;
+    Ok(Policy {
+        settings: stored.settings.unwrap_or_default(),
+        routing: context.cluster.routing_config(),
+        cluster: context.cluster.clone(),
+        control: context.store.local_control(),
+        staff,
+        channels,
+        now_ms: context.now_ms(),
+        era: context.store.era(),
+    })
+}
+
 impl Service {
-    fn new(context: ServiceContext, staff: Arc<dyn StaffDirectory>) -> Self {
+    fn new(
+        context: ServiceContext,
+        staff: Arc<dyn StaffDirectory>,
+        files: Arc<Files>,
+        customers: Arc<Customers>,
+        channels: Arc<Channels>,
+    ) -> Self {
         Self {
+            calls: LateBound::default(),
             context,
             staff,
+            files,
+            customers,
+            channels,
+            search: LateBound::default(),
             numbers: SerialNumbers::new("tickets"),
             push_clients: Default::default(),
             backlog: Default::default(),
@@ -211,30 +278,18 @@ impl Service {
     fn finish(&self, edit: Edit) -> Result<(Transaction, v1::Ticket), Refusal> {
         let Finished { mut writes, ticket, outgoing } = edit.finish();
         for message in &outgoing {
-            self.context.links.channels.get()?.enqueue(&mut writes, message);
+            self.channels.enqueue(&mut writes, message);
         }
         Ok((writes, ticket))
     }
 
-    /// Returns the current time, and the configuration from the local replica.
     fn policy(&self) -> Result<Policy, Refusal> {
-        let stored = self.context.store.local_settings::<SettingsRecord>(SETTINGS_ID)?;
-        Ok(Policy {
-            settings: stored.settings.unwrap_or_default(),
-            routing: self.context.cluster.routing_config(),
-            cluster: self.context.cluster.clone(),
-            control: self.context.store.local_control(),
-            staff: self.staff.clone(),
-            channels: self.context.links.channels.get().ok(),
-            now_ms: self.context.now_ms(),
-            era: self.context.store.era(),
-        })
+        current_policy(&self.context, self.staff.clone(), Some(self.channels.clone()))
     }
 
     /// Returns the profile that has this identity, if there is one.
     async fn profile(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let customers = self.context.links.customers.get()?;
-        let found = timeout(CELL_WAIT, customers.find(identity)).await;
+        let found = timeout(CELL_WAIT, self.customers.find(identity)).await;
         found.map_err(|_| quorum_lost())?
     }
 

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use kit::{
-    Answers, ChatMention, Entity as _, Order, Scan, Stored, Transaction, is_unlimited, principal,
+    Answers, Entity as _, Order, Scan, Stored, Transaction, is_unlimited, principal,
     retry_on_conflict,
 };
 use proto_api::v1::{Principal, Refusal};
@@ -29,7 +29,7 @@ use crate::edit::{Actor, Edit};
 use crate::model::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
 use crate::model::policy::is_supervisor;
 use crate::stored::{Audience, EntryRecord, Notification};
-use crate::{Service, Shared, v1};
+use crate::{ChatMention, Service, Shared, v1};
 
 pub(crate) use self::digest::put;
 pub(crate) use sending::{Collector, DigestSender};

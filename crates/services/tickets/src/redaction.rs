@@ -23,15 +23,16 @@ mod timeline;
 
 use std::sync::Arc;
 
-use kit::{Registry, ServiceContext};
+use kit::Registry;
 
-pub use job::{await_completion, has_hidden_tickets};
+use crate::Shared;
+
+pub(crate) use job::{await_completion, has_hidden_tickets};
 pub use restored::of_edit as ending_of_edit;
 
 /// Adds the timer of `RedactionJob` to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [files, kept_files, file_keepers]);
-    let redactor = Arc::new(job::Redactor(context.clone()));
-    context.repeats_endings(restored::KIND, &redactor);
+pub(crate) fn register(service: &Shared, registry: &mut Registry) {
+    let redactor = Arc::new(job::Redactor(service.clone()));
+    service.context.repeats_endings(restored::KIND, &redactor);
     registry.jobs.push(redactor);
 }

@@ -21,7 +21,8 @@ pub(crate) mod schedule;
 mod terms;
 pub(crate) mod variables;
 
-use kit::{DAY_MS, Purpose};
+use channels::Purpose;
+use kit::DAY_MS;
 
 use crate::edit::{Actor, Edit, differences};
 use crate::model::fill_variables;

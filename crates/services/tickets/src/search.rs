@@ -1,10 +1,10 @@
-//! Full-text search of records, such as tickets, for the services that own them.
+//! Full-text search of tickets.
 //!
 //! Indexes are local and derived. A node has them only for the cells of which it has a replica, so
 //! they follow residency, and it asks another node about the other cells. A hit is only an ID. The
 //! caller reads the object and checks access, so a stale index never reveals anything.
 //!
-//! `record_index` indexes the records of each [`kit::SearchSource`], and `directory` stores
+//! `record_index` indexes the records of a `SearchSource`, and `directory` stores
 //! the indexes. `indexes` runs them and replaces a damaged one, `model` searches one, and `lookup`
 //! finds a node that can answer.
 
@@ -16,13 +16,17 @@ mod indexes;
 mod lookup;
 pub(crate) mod matches;
 mod model;
+pub(crate) mod query;
 mod record_index;
 #[cfg(test)]
 mod service_test;
 
 use std::sync::Arc;
 
-use kit::{LocalCopies, PeerHandler, Search, ServiceContext};
+use kit::{LocalCopies, PeerHandler, ServiceContext};
+
+use crate::Shared;
+use crate::search::query::SearchSource;
 
 #[allow(clippy::all, clippy::too_many_lines, reason = "generated code")]
 mod stored {
@@ -41,10 +45,13 @@ struct Service {
     indexes: Arc<indexes::Indexes>,
 }
 
-/// Adds the service to a node. It has no RPCs, and runs until the node stops.
-pub fn register(context: &ServiceContext, cells: Arc<dyn Cells>) {
-    let service = start(context, cells);
-    // The link and the peer method are weak references.
+/// Indexes the tickets, and answers their searches until the node stops.
+pub(crate) fn register(tickets: &Shared, cells: Arc<dyn Cells>) {
+    let context = &tickets.context;
+    let service = start(context, cells, &(tickets.clone() as _));
+    tickets.search.set(&(service.clone() as _));
+
+    // The tickets and the peer method have only weak references to it.
     let keep = async move {
         service.context.stop.cancelled().await;
         drop(service);
@@ -52,17 +59,20 @@ pub fn register(context: &ServiceContext, cells: Arc<dyn Cells>) {
     context.env.edge.spawn("search", keep).detach();
 }
 
-fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {
+/// Starts the indexes of a source, which the caller keeps alive.
+fn start(
+    context: &ServiceContext,
+    cells: Arc<dyn Cells>,
+    source: &Arc<dyn SearchSource>,
+) -> Arc<Service> {
     let service = Arc::new(Service {
-        indexes: indexes::Indexes::start(context),
+        indexes: indexes::Indexes::start(context, Arc::downgrade(source)),
         context: context.clone(),
         cells,
     });
-    let search: Arc<dyn Search> = service.clone();
-    let peer: Arc<dyn PeerHandler> = service.clone();
-    context.links.search.set(&search);
     let copies: Arc<dyn LocalCopies> = service.indexes.clone();
-    context.links.local_copies.lock().push(Arc::downgrade(&copies));
+    context.extensions.local_copies.lock().push(Arc::downgrade(&copies));
+    let peer: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(lookup::METHOD, &peer);
     service
 }

@@ -1,6 +1,6 @@
 //! Tests of the service's behavior, through its RPCs, its worker and its timers.
 
-use kit::{DataSubject, MINUTE_MS, NewTicket, PersonalData, TicketOrigin, Tickets};
+use kit::{DataSubject, MINUTE_MS};
 use proto_api::v1::ErrorReason::{
     AccountNotFound, Conflict, FieldInvalid, MessageEmpty, NotAllowed, NotFound, PermissionDenied,
 };
@@ -11,6 +11,7 @@ use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer, staff};
 use crate::rules::rules_test::{condition, rule};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 use crate::views::node_test;
+use crate::{NewTicket, TicketOrigin};
 
 const HOUR: u64 = 60;
 pub(crate) const DAY: u64 = 24 * HOUR;
@@ -245,7 +246,7 @@ async fn response_in_time_meets_the_target() {
 async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
     let fixture = Fixture::start();
     let ann = customer("web-us", "ann");
-    let file = "a".repeat(64);
+    let file = fixture.put_file(&address("web-us", "ann"), "receipt").await;
     let id = fixture.create(|request| request.description = comment("secret", false)).await;
     let hidden = fixture.create(|request| request.internal = true).await;
     for (text, public) in [("secret", false), ("hello", true)] {
@@ -362,15 +363,18 @@ async fn rule_reopens_and_changes_the_ticket_of_a_tagged_conversation_once() {
     };
     fixture.set_rules(vec![tagged("refund"), tagged("other")]).await.unwrap();
     let (conversation, id) = ask(&fixture, "web-us").await;
-    let link: &dyn kit::ConversationTags = &*fixture.service;
+    let tickets = &fixture.service;
     let caller = proto_api::v1::Principal::default();
     for (tag, expected) in [("refund", Status::Open), ("vip", Status::Resolved)] {
         fixture.move_to(&id, Status::Resolved).await;
-        link.change(&conversation, &[tag.to_owned()], &[], &caller).await.unwrap();
+        tickets
+            .change_conversation_tags(&conversation, &[tag.to_owned()], &[], &caller)
+            .await
+            .unwrap();
         fixture.pass(0).await;
         let ticket = fixture.ticket(&id).await;
         assert_eq!((ticket.status(), &*ticket.subject), (expected, "refund"));
-        assert_eq!(link.get(&conversation).await.unwrap(), ticket.tags);
+        assert_eq!(tickets.conversation_tags(&conversation).await.unwrap(), ticket.tags);
     }
 }
 
@@ -384,12 +388,12 @@ async fn dialogue_has_the_messages_without_the_notes_and_needs_access() {
         ..Default::default()
     };
     fixture.call(GRACE, note).await.unwrap();
-    let link: &dyn kit::Dialogues = &*fixture.service;
+    let tickets = &fixture.service;
     let mut caller = proto_api::v1::Principal::default();
-    assert!(link.latest(&id, &caller).await.is_err());
+    assert!(tickets.dialogue(&id, &caller).await.is_err());
     caller.set_role(proto_api::v1::Role::Admin);
     for named in [&id, &conversation] {
-        let messages = link.latest(named, &caller).await.unwrap().messages;
+        let messages = tickets.dialogue(named, &caller).await.unwrap().messages;
         let texts = Vec::from_iter(messages.into_iter().map(|(_, message)| message.text));
         assert_eq!(texts, ["Where-is-my-bag?"]);
     }
@@ -677,7 +681,10 @@ async fn restart_skips_at_most_a_block_of_numbers() {
         assert_eq!(fixture.service.next_id(1).await.unwrap(), expected);
         fixture.pass(1).await;
     }
-    let restarted =
-        crate::Service::new(fixture.service.context.clone(), fixture.service.staff.clone());
+    let restarted = crate::Service::above(
+        &fixture.node.lower,
+        fixture.context.clone(),
+        fixture.service.staff.clone(),
+    );
     assert_eq!(restarted.next_id(1).await.unwrap(), "T1-1011");
 }

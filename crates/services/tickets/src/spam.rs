@@ -15,8 +15,8 @@ pub(crate) mod sweep;
 use kit::block_list::{Blocked, phone_digits, visitor_network};
 use kit::recovery::endings::Ending;
 use kit::{
-    Address, CELL_WAIT, CONTROL_GROUP, CustomerAccess, DAY_MS, Entity as _, Order, Scan,
-    Transaction, not_allowed, principal,
+    Address, CELL_WAIT, CONTROL_GROUP, DAY_MS, Entity as _, Order, Scan, Transaction, not_allowed,
+    principal,
 };
 use ports::requests::errors::permission_denied;
 use proto_api::v1::{Principal, Refusal};
@@ -28,7 +28,7 @@ use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::{self, is_supervisor};
 use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
 use crate::v1::{self, Block, BlockKind, SpamBlock, TicketChannel, TicketStatus};
-use crate::{Service, Shared};
+use crate::{CustomerAccess, Service, Shared};
 
 const SENDER_BLOCK_MS: u64 = 30 * DAY_MS;
 /// Short, because a network can have many users, and they change.
@@ -199,7 +199,7 @@ impl Service {
     /// Returns true if a mail address, or an alias that a block of it covers, has made a request to
     /// any mailbox with proof.
     async fn has_proven_request(&self, address: &str) -> Result<bool, Refusal> {
-        let channels = self.context.links.channels.get()?;
+        let channels = &self.channels;
         let config = self.context.routing_config()?;
         let mut mailboxes = Vec::from_iter(config.channel_accounts.keys().map(ToString::to_string));
         mailboxes.retain(|account| channels.info(account).is_some_and(|info| info.is_email));
@@ -234,7 +234,7 @@ impl Service {
         if !can_be_spam(&found.value) {
             return Err(not_allowed("only a ticket that a customer has written can be spam"));
         }
-        let channels = self.context.links.channels.get()?;
+        let channels = &self.channels;
         let is_allowed = channels.always_allows(&ticket.identity());
         let mut block = entry_for(&found.value, request.block(), caller).filter(|_| !is_allowed);
         if block.is_some() && !Box::pin(self.is_attributable(&found.value)).await {

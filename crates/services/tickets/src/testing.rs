@@ -3,19 +3,24 @@
 //! Every step is an [`Edit`], so the records and their keys are those that the RPCs would have
 //! left. Nothing here writes to a store, and no RPC leads here.
 
+#[cfg(any(test, debug_assertions))]
+mod neighbors;
+
 use std::sync::Arc;
 
 use kit::{Entity as _, ServiceContext, Snapshot, StaffDirectory, Stored, Transaction};
 use ports::requests::errors::internal;
 use proto_api::v1::{Principal, Refusal};
 
-use crate::Service;
 use crate::edit::messages::Comment;
 use crate::edit::{Actor, Edit};
 use crate::model::entities::part_id;
 use crate::model::policy::Policy;
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{ActorKind, NewComment, Ticket, TicketChanges};
+
+#[cfg(any(test, debug_assertions))]
+pub use self::neighbors::Neighbors;
 
 /// The record kind of a ticket.
 pub const TICKET_KIND: &str = TicketRecord::KIND;
@@ -46,8 +51,7 @@ impl TicketBuilder {
     /// # Errors
     /// Returns `INTERNAL` if the stored settings are corrupt.
     pub fn new(context: &ServiceContext, staff: Arc<dyn StaffDirectory>) -> Result<Self, Refusal> {
-        let service = Service::new(context.clone(), staff);
-        Ok(Self { policy: service.policy()? })
+        Ok(Self { policy: crate::current_policy(context, staff, None)? })
     }
 
     /// Adds a ticket and its timeline to `writes`, as they are after `steps`. The first step creates

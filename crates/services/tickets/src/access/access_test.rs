@@ -1,6 +1,8 @@
 //! Tests that tickets show staff only the customers that they serve.
 
-use kit::{AgentVisibility, CustomerRequests as _, RequestVisibility, SenderRisk};
+use channels::SenderRisk;
+use customers::{CustomerRequests as _, RequestVisibility};
+use kit::AgentVisibility;
 use proto_api::v1::ErrorReason::{NotFound, PermissionDenied};
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address, staff};

@@ -1,6 +1,7 @@
 //! Tests that staff gain no right from a condition that they have brought about themselves.
 
-use kit::{DAY_MS, SenderRisk};
+use channels::SenderRisk;
+use kit::DAY_MS;
 use proto_api::v1::ErrorReason::{self, NotFound, PermissionDenied};
 use proto_api::v1::Priority;
 

@@ -8,7 +8,7 @@ use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
 
 use crate::customer::customer_test::leave_message;
-use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
+use crate::fixture_test::{FELIX, Fixture, GRACE, address, staff};
 use crate::reply::mail_test::{deliver, mail};
 use crate::service_test::{changes, comment};
 use crate::v1::{self, ListTicketNotificationsRequest, MergeTicketsRequest};
@@ -283,15 +283,20 @@ async fn list_with_a_missing_cell_loses_only_the_rows_whose_ticket_cannot_be_rea
 async fn hidden_file_is_neither_downloaded_nor_attached_by_its_id() {
     let fixture = Fixture::start();
     let ticket_id = fixture.requested("web-us", "ann").await;
-    for (file, expected) in [("9f", Err(ErrorReason::NotFound)), ("aa", Ok(()))] {
+    let owner = address("web-us", "ann");
+    let hidden = fixture.put_file(&owner, "hidden").await;
+    let shown = fixture.put_file(&owner, "shown").await;
+    fixture.service.files.keep(&owner, &shown, &ticket_id).await.unwrap();
+
+    for (file, expected) in [(hidden, Err(ErrorReason::NotFound)), (shown, Ok(()))] {
         let download = v1::GetTicketDownloadRequest {
             ticket_id: ticket_id.clone(),
-            attachment_id: file.repeat(32),
+            attachment_id: file.clone(),
             ..Default::default()
         };
         assert_eq!(fixture.call(GRACE, download).await.map(drop), expected);
         for public in [false, true] {
-            let attachment_ids = vec![file.repeat(32)];
+            let attachment_ids = vec![file.clone()];
             let update = v1::UpdateTicketRequest {
                 ticket_id: ticket_id.clone(),
                 comment: Some(v1::NewComment { text: "See".to_owned(), public, attachment_ids }),

@@ -1,7 +1,8 @@
 //! A customer's wait for a reply, and the countdowns toward a ticket's deadlines.
 
-use kit::{BusinessTime, Elapsed, ReplyWait, WaitState, named_hours};
+use kit::{BusinessTime, named_hours};
 use mutants::mutant;
+use ticket_clock::{Elapsed, ReplyWait, WaitState};
 
 use crate::model::Targets;
 use crate::model::policy::Policy;

@@ -2,7 +2,8 @@
 //!
 //! Invariant: every event describes the ticket after its whole edit, so the latest event is enough.
 
-use kit::{Elapsed, Event, ReplyWait, TicketClock};
+use kit::Event;
+use ticket_clock::{Elapsed, ReplyWait, TicketClock};
 
 use crate::edit::Edit;
 use crate::model::policy::label;

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::slice;
 
+use customers::GivenAddress as _;
 use futures::future::join_all;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
-    Address, AddressHolder, DataSubject, Entity, GivenAddress as _, Next, Order, PersonalData,
-    Redaction, Scan, SingleRequest, Stored, Transaction, contended, retry_on_conflict,
+    Address, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
+    SingleRequest, Stored, Transaction, contended, retry_on_conflict,
 };
 use mutants::mutant;
 use ports::requests::errors::is_permanent;
@@ -247,7 +248,7 @@ impl Service {
     ) -> Result<Vec<EntryRecord>, Refusal> {
         let store = &self.context.store;
         let sender = &subject.identity;
-        let channel = self.context.links.channels.get()?.info(&sender.account);
+        let channel = self.channels.info(&sender.account);
         let is_mailbox = channel.is_some_and(|channel| channel.is_email);
         let scan = Scan::index_key(EntryRecord::KIND, &sender_key(&sender.customer));
         let mut mails = Vec::new();
@@ -277,7 +278,9 @@ impl Service {
         let mut ticket_ids = BTreeSet::from_iter(mails.iter().map(|mail| mail.ticket_id.clone()));
         if self.can_receive(address)? {
             let keys = received_keys(address);
-            for (_, mail) in self.context.with_address_keys::<EntryRecord>(cell, &keys).await? {
+            for (_, mail) in
+                customers::with_address_keys::<EntryRecord>(&self.context, cell, &keys).await?
+            {
                 if mail.value.given_addresses().contains(&address) {
                     ticket_ids.insert(mail.value.ticket_id);
                 }
@@ -329,7 +332,7 @@ impl Service {
     /// files go first, so that an interrupted deletion finds them again.
     pub(crate) async fn erase_mail(&self, cell: u32, mail: &EntryRecord) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let files = self.context.links.kept_files.get()?;
+        let files = &self.files;
         let excerpt = mail.entry().excerpt();
         retry_on_conflict!({
             let Some(found) = store.get::<TicketRecord>(cell, &mail.ticket_id).await? else {
@@ -408,8 +411,8 @@ impl PersonalData for Service {
             Vec::from_iter(customers.chain([stand_in_for(record)]))
         };
         search.scan::<TicketRecord>(&self.context.store, identities).await?;
-        self.context.identify_addresses::<TicketRecord>(search).await?;
-        self.context.identify_addresses::<ReplyAddress>(search).await
+        customers::identify_addresses::<TicketRecord>(&self.context, search).await?;
+        customers::identify_addresses::<ReplyAddress>(&self.context, search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

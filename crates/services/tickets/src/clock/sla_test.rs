@@ -1,8 +1,10 @@
 //! Tests of the clock under the default settings, as the ticket and the reports see it.
 
-use kit::{DAY_MS, Delivery, HOUR_MS, Tickets as _, WaitState};
+use channels::{Delivery, Threads as _};
+use kit::{DAY_MS, HOUR_MS};
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ConversationState, Priority};
+use ticket_clock::WaitState;
 use types::ids::HoursId;
 use types::routing_config::QueueConfig;
 
@@ -35,7 +37,7 @@ async fn hours_to_reply(fixture: &Fixture, id: &str) -> u64 {
 }
 
 fn results(fixture: &Fixture, id: &str) -> Vec<Option<bool>> {
-    fixture.waits(id).iter().map(kit::ReplyWait::is_met).collect()
+    fixture.waits(id).iter().map(ticket_clock::ReplyWait::is_met).collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@
 //!
 //! Invariant: within an edit, only this module changes `awaits_reply` and `waiting_since_wall_ms`.
 
-use kit::{ReplyWait, WaitState};
+use ticket_clock::{ReplyWait, WaitState};
 
 use crate::edit::Edit;
 use crate::edit::events::TicketEvent;

@@ -6,10 +6,10 @@
 //! - No end puts an unseen message aside. [`crate::edit::seen`] says when a message counts as seen.
 //! - The [`CloseCause`] depends on who has closed. Nothing that a customer types changes it.
 
-use kit::CallFacts;
 use proto_api::v1::Author;
 use proto_api::v1::author::Kind as AuthorKind;
 
+use crate::CallFacts;
 use crate::edit::Edit;
 use crate::model::state::{Callback, Hold};
 use crate::v1::{ActorKind, TicketChannel, TicketStatus};

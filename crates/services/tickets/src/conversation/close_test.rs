@@ -1,9 +1,11 @@
 //! What the end of a conversation does to its ticket, for every channel, closer and last message.
 
-use kit::{CallFacts, Tickets as _, Transaction};
+use channels::Threads as _;
+use kit::Transaction;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ConversationState, OpenRequest};
 
+use crate::CallFacts;
 use crate::conversation::engine_test::author;
 use crate::fixture_test::{Fixture, GRACE, LINE, MESSENGER, address};
 use crate::reply::mail_test::mail;

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use kit::{CallFacts, Purpose, has_ended, owner};
+use channels::Purpose;
+use kit::{has_ended, owner};
 use mutants::mutant;
 use prost::Message as _;
 use proto_api::v1::author::Kind as AuthorKind;
@@ -17,6 +18,7 @@ use proto_api::v1::{
     SupervisorServiceGetTranscriptResponse, TranscriptItem,
 };
 
+use crate::CallFacts;
 use crate::conversation::close::{Close, CloseCause};
 use crate::edit::{Actor, Edit};
 use crate::model::start::{DEFAULT_SUBJECT, subject_of};
@@ -455,7 +457,7 @@ impl Copier<'_, '_> {
         if ticket.channel() != TicketChannel::Email {
             return None;
         }
-        self.edit.policy.channels.as_ref()?.acknowledgment(&kit::NewRequest {
+        self.edit.policy.channels.as_ref()?.acknowledgment(&channels::NewRequest {
             account: &ticket.account,
             number: &ticket.ticket_id,
             customer_name: &self.conversation.customer_display_name,

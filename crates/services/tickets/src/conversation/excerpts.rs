@@ -1,6 +1,6 @@
 //! The parts of a ticket that other services show as a conversation's: its tags and its messages.
 
-use kit::{ConversationTags, Dialogue, Dialogues, Entity as _, not_allowed};
+use kit::{Entity as _, not_allowed};
 use ports::requests::validate;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse};
@@ -14,8 +14,20 @@ use crate::stored::EntryRecord;
 use crate::v1::{ActorKind, EntryKind, GetTicketRequest, TicketChanges};
 use crate::views::list::ENTRIES_PER_PAGE;
 
+/// What a ticket's customer has written and received, across its conversations.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Dialogue {
+    /// The customer's channel account.
+    pub account: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The messages, oldest first, each with its sequence number. They have only their text and the kind
+    /// of their author.
+    pub messages: Vec<(u64, Message)>,
+}
+
 impl Service {
-    /// Implements [`kit::Tickets::add_replies`].
+    /// Implements [`customers::CustomerRequests::add_replies`].
     pub(crate) async fn complete_transcript(
         &self,
         page: &mut SupervisorServiceGetTranscriptResponse,
@@ -50,16 +62,21 @@ impl Service {
     }
 }
 
-#[async_trait::async_trait]
-impl ConversationTags for Service {
-    async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
+impl Service {
+    /// Returns the tags, sorted and in lowercase.
+    pub async fn conversation_tags(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
         match self.known_ticket_of(conversation_id).await? {
             Some(ticket_id) => self.tags_of(&ticket_id).await,
             None => Ok(Vec::new()),
         }
     }
 
-    async fn change(
+    /// Adds and removes tags in the caller's name, and returns all tags. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` for a tag with a comma or for more than 16 tags, and `NOT_ALLOWED`
+    /// for test traffic and for a ticket that was merged into another customer's.
+    pub async fn change_conversation_tags(
         &self,
         conversation_id: &str,
         add: &[String],
@@ -113,9 +130,13 @@ fn public_message(content: &EntryRecord) -> Option<Message> {
     })
 }
 
-#[async_trait::async_trait]
-impl Dialogues for Service {
-    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
+impl Service {
+    /// Returns the messages among the latest 200 entries of a ticket. `id` is the ID of the ticket or
+    /// of one of its conversations.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is no such ticket, or the caller may not see it.
+    pub async fn dialogue(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
         let is_conversation = validate::conversation(id).is_ok();
         let (_, found) = if is_conversation {
             let request = GetTicketRequest { conversation_id: id.to_owned(), ..Default::default() };

@@ -7,9 +7,9 @@
 //! has exactly one, and every conversation is routed or ended. An edit that breaks this adds a job
 //! that restores it.
 
+use channels::UnverifiedAccess;
 use kit::{
-    CELL_WAIT, Entity as _, Transaction, UnverifiedAccess, contended, locate_conversation,
-    not_allowed, owner,
+    CELL_WAIT, Entity as _, Transaction, contended, locate_conversation, not_allowed, owner,
 };
 use ports::requests::errors::{is_target_unavailable, is_transient, refusal};
 use ports::requests::validate;
@@ -335,7 +335,7 @@ impl Service {
             opening.request_id =
                 if record.is_only_claimed() { crate::reply::mail::unproven_id(&id) } else { id };
 
-            let adapter = self.context.links.channels.get()?.info(&ticket.account);
+            let adapter = self.channels.info(&ticket.account);
             let is_messenger = adapter.is_some_and(|adapter| adapter.authenticates_senders);
             let was_verified = opening.earlier.as_ref().is_some_and(|earlier| earlier.verified);
             opening.is_verified = was_verified || (is_messenger && !record.is_doubtful);

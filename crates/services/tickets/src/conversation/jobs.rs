@@ -3,9 +3,10 @@
 //! The worker turns conversation events into tasks for Sync and into jobs, and edits create other
 //! jobs. A job's timer runs it until it succeeds, possibly more than once, so every job is idempotent.
 
+use channels::Purpose;
 use kit::{
-    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Next, Order, Purpose, RetryPolicy,
-    Scan, Snapshot, Stored, Transaction, Worker, event_fact,
+    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Next, Order, RetryPolicy, Scan,
+    Snapshot, Stored, Transaction, Worker, event_fact,
 };
 use ports::requests::errors::is_permanent;
 use proto_api::v1::Refusal;

@@ -3,7 +3,7 @@
 //! Invariants: no change of a ticket ends a call. The end of a conversation resolves a request only
 //! if its latest call was answered. Nothing that is written counts as sent to a caller.
 
-use kit::{Address, CELL_WAIT, CallFacts, caller_label};
+use kit::{Address, CELL_WAIT};
 use proto_api::v1::Refusal;
 use tokio::time::timeout;
 
@@ -12,6 +12,36 @@ use crate::conversation::copy::Batch;
 use crate::edit::{Actor, Edit};
 use crate::stored::TicketRecord;
 use crate::v1::{Ticket, TicketChannel};
+
+/// The state of the latest call in a conversation. The default stands for no call.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CallFacts {
+    /// True if the customer has started it.
+    pub is_inbound: bool,
+    /// True until the call is cut off, or has ended and its conversation has learned of that.
+    pub is_in_progress: bool,
+    /// When the customer and an agent were first connected, in Unix milliseconds, or 0.
+    pub answered_wall_ms: u64,
+    /// True if a failure has ended the call, or the customer still expects a callback.
+    pub is_unfinished: bool,
+}
+
+/// Reads calls without an access check.
+#[async_trait::async_trait]
+pub trait Calls: Send + Sync {
+    /// Returns the state of the latest call in one of a customer's conversations.
+    async fn latest(&self, customer: &Address, conversation_id: &str)
+    -> Result<CallFacts, Refusal>;
+}
+
+/// Describes the customer of a phone line within a sentence, such as after "Call from".
+pub fn caller_label(customer: &str) -> &str {
+    match customer.split_once(':') {
+        Some(("withheld", _)) => "a withheld number",
+        Some(("chat", _)) => "the website",
+        _ => customer,
+    }
+}
 
 impl Edit<'_> {
     /// Counts an answered call as a response by the assignee.
@@ -33,10 +63,7 @@ impl Service {
         if !self.context.is_phone_line(&customer.account) {
             return Ok(None);
         }
-        let Some(calls) = self.context.links.calls.get()? else {
-            return Ok(Some(CallFacts::default()));
-        };
-        calls.latest(customer, conversation_id).await.map(Some)
+        self.calls.get()?.latest(customer, conversation_id).await.map(Some)
     }
 
     /// Returns true if one of a ticket's open conversations has a call in progress.
@@ -68,8 +95,7 @@ impl Service {
         if !caller.customer.starts_with('+') {
             ticket.customer_name = format!("Caller from {}", caller_label(&caller.customer));
         } else if !is_outbound
-            && let Ok(customers) = self.context.links.customers.get()
-            && let Ok(Ok(name)) = timeout(CELL_WAIT, customers.caller_name(&caller)).await
+            && let Ok(Ok(name)) = timeout(CELL_WAIT, self.customers.caller_name(&caller)).await
         {
             ticket.customer_name = name;
         }

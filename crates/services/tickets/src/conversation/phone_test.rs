@@ -1,9 +1,10 @@
 //! Tests of the tickets of calls, callbacks and voicemails.
 
-use kit::{CallFacts, Envelope, Tickets as _};
+use channels::Envelope;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest};
 
+use crate::CallFacts;
 use crate::conversation::engine_test::author;
 use crate::conversation::sync_test::answer;
 use crate::fixture_test::{Fixture, GRACE, LINE};

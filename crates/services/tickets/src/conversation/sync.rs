@@ -12,12 +12,13 @@
 //! Invariant: every item is copied exactly once, however often and wherever Sync runs. A message
 //! that is in two of a ticket's transcripts, or twice in one, becomes one entry.
 
+use channels::ChannelInfo;
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kit::recovery::erasures::Tombstone;
 use kit::{
-    Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Job, Next, Order, Scan,
-    Stored, Transaction, event_fact, has_ended, locate_conversation, retry_on_conflict,
+    Address, CELL_WAIT, Entity as _, FeedEvent, Headroom, Job, Next, Order, Scan, Stored,
+    Transaction, event_fact, has_ended, locate_conversation, retry_on_conflict,
 };
 use ports::requests::errors::is_conversation_gone;
 use ports::requests::shared_records::customer_records::identity_id;
@@ -30,12 +31,12 @@ use crate::conversation::jobs::RETRY;
 use crate::edit::bulk::CONCURRENT_UPDATES;
 use crate::edit::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
-use crate::link::Located;
 use crate::model::entities::{cause_key, customer_key, envelope_id};
 use crate::model::policy::TICKET_THREAD;
 use crate::model::start::DEFAULT_SUBJECT;
 use crate::model::state::TicketState;
 use crate::stored::{CopyCursor, EnvelopeRecord, LatestTicket, SyncTask, TicketRecord};
+use crate::threads::Located;
 use crate::v1::{ActorKind, Ticket, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
 
@@ -375,7 +376,7 @@ impl Service {
         }
 
         self.context.store.before_write().await;
-        let channel = self.context.links.channels.get()?.info(&conversation.account);
+        let channel = self.channels.info(&conversation.account);
         // The guard is read first, so that it also covers a ticket that starts during the search.
         let mut guard = Transaction::default();
         if cursor.is_none() && joins_latest(conversation, channel.as_ref()) {
@@ -708,7 +709,7 @@ impl Service {
 
 /// Completes the log's trail of a message that has opened a conversation before it had a ticket.
 fn log_ticket(conversation: &str, ticket: &str) {
-    tracing::info!(target: kit::MESSAGE_LOG, conversation, ticket, "conversation has a ticket");
+    tracing::info!(target: channels::MESSAGE_LOG, conversation, ticket, "conversation has a ticket");
 }
 
 /// Returns true if a conversation belongs to its customer's latest ticket, as on a messenger.

@@ -1,11 +1,9 @@
 //! Tests that tickets and their conversations follow each other, with the default settings.
 
+use channels::{Delivery, EarlierMessage, Envelope, MessageRelation, Threads as _};
 use kit::recovery::erasures::Tombstone;
 use kit::testing::fill;
-use kit::{
-    DAY_MS, DataSubject, Delivery, EarlierMessage, Envelope, Headroom, MessageRelation, NewTicket,
-    PersonalData as _, TicketOrigin, Tickets as _, Transaction,
-};
+use kit::{DAY_MS, DataSubject, Headroom, PersonalData as _, Transaction};
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 
@@ -14,6 +12,7 @@ use crate::customer::customer_test::leave_message;
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address, staff};
 use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
+use crate::{NewTicket, TicketOrigin};
 
 pub(crate) fn message(account: &str, text: &str) -> OpenRequest {
     OpenRequest {

@@ -6,7 +6,8 @@
 //! Invariant: a ticket's address changes only if the customer changes it for that ticket, turns mail
 //! off, or loses the verified identity that it came from.
 
-use kit::{Address, CONFIRMATION_THREAD_PREFIX, DAY_MS, Entity as _, Stored};
+use channels::CONFIRMATION_THREAD_PREFIX;
+use kit::{Address, DAY_MS, Entity as _, Stored};
 
 use crate::model::policy::hash;
 use crate::stored::{LinkedAddress, Owner, ReplyAddress, TicketRecord};

@@ -1,6 +1,7 @@
 //! Tests what customers see of their tickets, and how they continue and end them.
 
-use kit::{SenderRisk, UnverifiedAccess, locate_conversation};
+use channels::{SenderRisk, UnverifiedAccess};
+use kit::locate_conversation;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal};
 

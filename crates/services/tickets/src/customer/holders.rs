@@ -4,11 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use customers::{GivenAddress as _, ListedTicket};
 use kit::block_list::ANONYMOUS_PREFIX;
-use kit::{
-    Address, AddressHolder, AddressUse, Entity as _, GivenAddress as _, ListedTicket, Scan,
-    Transaction, contended,
-};
+use kit::{Address, AddressHolder, AddressUse, Entity as _, Scan, Transaction, contended};
 use proto_api::v1::Refusal;
 
 use crate::Service;
@@ -53,11 +51,11 @@ impl Service {
     /// Returns the identities that have given an address in the widget.
     pub(crate) async fn visitors_with(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
         let mut confirmations: BTreeMap<Address, bool> = BTreeMap::new();
-        for (_, found) in self.context.with_address::<TicketRecord>(address).await? {
+        for (_, found) in customers::with_address::<TicketRecord>(&self.context, address).await? {
             let ticket = found.value.ticket();
             *confirmations.entry(ticket.identity()).or_default() |= ticket.reach() == Reach::Email;
         }
-        for (_, found) in self.context.with_address::<ReplyAddress>(address).await? {
+        for (_, found) in customers::with_address::<ReplyAddress>(&self.context, address).await? {
             let linked = found.value.linked();
             let is_confirmed = linked.iter().any(|own| own.address == address && own.is_confirmed);
             *confirmations.entry(found.value.identity()).or_default() |= is_confirmed;
@@ -153,7 +151,8 @@ impl Service {
     pub(crate) async fn forget_reply_address(&self, address: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
         // These go first, because a ticket takes its address from them.
-        for (cell, found) in self.context.with_address::<ReplyAddress>(address).await? {
+        for (cell, found) in customers::with_address::<ReplyAddress>(&self.context, address).await?
+        {
             // No address remains the default, or the tickets that lose theirs would take another's.
             let mut others = found.value.linked();
             others.retain(|other| other.address != address);
@@ -170,7 +169,8 @@ impl Service {
             store.commit(cell, writes).await?.ok_or_else(contended)?;
         }
 
-        for (cell, found) in self.context.with_address::<TicketRecord>(address).await? {
+        for (cell, found) in customers::with_address::<TicketRecord>(&self.context, address).await?
+        {
             let mut record = TicketRecord { has_erased_address: true, ..found.value.clone() };
             let ticket = record.ticket.get_or_insert_default();
             ticket.reach_at(&CustomerEmail::default());

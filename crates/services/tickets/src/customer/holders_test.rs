@@ -1,6 +1,7 @@
 //! Tests who holds an address, and what they keep when it is erased.
 
-use kit::{AddressUse, DataSubject, MailAddress, PersonalData as _, SingleRequest};
+use channels::MailAddress;
+use kit::{AddressUse, DataSubject, PersonalData as _, SingleRequest};
 
 use crate::customer::customer_test::{ann, leave_message};
 use crate::edit::Actor;

@@ -6,16 +6,13 @@
 //! Invariant: these mails go only to an address that is confirmed when they enter the outbox, and
 //! each enters it once.
 
+use channels::{OutboxMail, OutboxMessage, Purpose, SendingMailbox};
 use jiff::tz::TimeZone;
-use kit::wording::{locales, speakers};
-use kit::{
-    Address, DAY_MS, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, SendingMailbox,
-    Stored, Transaction, contended, one_line,
-};
+use kit::wording::locales;
+use kit::{Address, DAY_MS, MINUTE_MS, Page, Scan, Stored, Transaction, contended, one_line};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
 use crate::conversation::current::CatchUp;
 use crate::customer::public_entries;
 use crate::customer::reply_address::AddressBook;
@@ -27,6 +24,7 @@ use crate::reply::thread::prefixed;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerComment, CustomerEmail, NotificationKind, Reach, ReplyState, Ticket};
 use crate::views::list::ENTRIES_PER_PAGE;
+use crate::{Service, speakers};
 
 /// How long the latest answer stays unread before it is sent.
 const UNREAD_MS: u64 = 2 * MINUTE_MS;
@@ -326,7 +324,7 @@ impl Service {
                     recipient: Some(recipient),
                     ..self.transcript(cell, ticket).await?
                 };
-                self.context.links.channels.get()?.enqueue(&mut writes, &message);
+                self.channels.enqueue(&mut writes, &message);
             }
 
             let mut record = read.value.clone();

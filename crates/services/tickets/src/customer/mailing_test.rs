@@ -1,16 +1,21 @@
 //! Tests reply addresses, and the mails that a widget's customer receives.
 
-use kit::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
-use kit::{DataSubject, Delivery, OutboxMessage, PersonalData as _, Tickets as _};
+use channels::{Delivery, OutboxMessage, Threads as _};
+use kit::token::TokenPurpose;
+use kit::{DataSubject, PersonalData as _};
+use prost::Message as _;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal};
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::conversation::sync_test::{answer, ask};
 use crate::customer::customer_test::{ann, by_conversation, leave_message, vera};
+use crate::customer::reply_address::credential_of;
+use crate::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
 use crate::fixture_test::{Fixture, GRACE, VERA, address, customer};
 use crate::reply::mail_test::ANN;
 use crate::service_test::DAY;
+use crate::stored::ConfirmationGrant;
 use crate::v1::{TicketStatus as Status, *};
 
 async fn set(
@@ -298,8 +303,12 @@ async fn address_is_exported_and_erased() {
 async fn revoked_link_confirms_no_address() {
     let fixture = Fixture::start();
     set(&fixture, ann(), ANN).await.unwrap();
-    let credential = mails(&fixture, "confirmation/").remove(0).credential.unwrap();
-    fixture.service.context.revoke_credential(&credential).await.unwrap();
+    let context = &fixture.service.context;
+    let verified =
+        context.verify_token_across_restores(TokenPurpose::EmailConfirmation, &token(&fixture));
+    let credential =
+        credential_of(&ConfirmationGrant::decode(verified.unwrap().payload.as_slice()).unwrap());
+    context.revoke_credential(&credential).await.unwrap();
     assert_eq!(confirm(&fixture, token(&fixture)).await, Err(ErrorReason::TokenExpired));
 }
 
@@ -424,12 +433,12 @@ async fn address_from_the_pre_chat_form_gets_its_link_at_once_or_with_an_unread_
 async fn answer_waits_until_an_admin_has_chosen_its_mailbox() {
     let fixture = Fixture::start();
     let id = leave_confirmed_message(&fixture).await;
-    *fixture.others.mailbox.lock() = Some(kit::SendingMailbox::Undecided);
+    *fixture.others.is_mailbox_undecided.lock() = true;
     assert!(answer_unread(&fixture, &id).await.is_empty());
     let ticket = fixture.ticket(&id).await;
     assert_eq!((ticket.reach(), &*ticket.reply_email), (Reach::WidgetOnly, ANN));
 
-    *fixture.others.mailbox.lock() = None;
+    *fixture.others.is_mailbox_undecided.lock() = false;
     fixture.pass(20).await;
     assert_eq!(recipients(&fixture, &id), [ANN]);
 }

@@ -44,9 +44,9 @@ impl Service {
             request_id = unproven_id(&request_id);
         }
         let sender = ticket.identity();
-        let is_allowed = self.context.links.channels.get()?.always_allows(&sender);
+        let is_allowed = self.channels.always_allows(&sender);
         let blocks = |blocked: &Blocked<'_>| !is_allowed && self.context.is_blocked(*blocked);
-        let spellings = self.context.spellings(&sender);
+        let spellings = self.customers.spellings(&sender);
         if let Some(blocked) = spellings.iter().flat_map(matches_of).find(blocks) {
             return Ok(Some(RecordedMessage { content, block_id: Some(blocked.id()) }));
         }

@@ -1,6 +1,6 @@
 //! Tests of creating a ticket with its customer's own words.
 
-use kit::Tickets as _;
+use channels::Threads as _;
 use proto_api::v1::{ErrorReason, Priority};
 
 use crate::conversation::engine_test::{URGENT_QUEUE, URGENT_WORD};

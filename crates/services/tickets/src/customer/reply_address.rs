@@ -9,17 +9,13 @@
 
 use std::time::Duration;
 
-use kit::daily_limits::{
-    LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
-    client_of, recipient_of,
-};
-use kit::mail_fields::{is_address, is_own};
+use channels::mail_fields::{is_address, is_own};
+use channels::{Delivery, OutboxMail, OutboxMessage, Purpose, SendingMailbox};
 use kit::token::{TokenError, TokenPurpose};
 use kit::wording::locales;
 use kit::{
-    Address, Credential, DAY_MS, Delivery, Entity as _, OutboxMail, OutboxMessage, Purpose,
-    Reference, SendingMailbox, Stored, Transaction, contended, not_allowed, principal, require,
-    retry_on_conflict,
+    Address, Credential, DAY_MS, Entity as _, Reference, Stored, Transaction, contended,
+    not_allowed, principal, require, retry_on_conflict,
 };
 use ports::requests::errors::{permission_denied, refusal, unauthenticated};
 use ports::requests::normalize;
@@ -30,6 +26,10 @@ use tokio::time::timeout;
 
 use crate::customer::addresses::{Circumstances, LINK_MS};
 use crate::customer::identity_of;
+use crate::daily_limits::{
+    LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
+    client_of, count_daily, recipient_of,
+};
 use crate::edit::{Actor, Edit};
 use crate::model::entities::customer_key;
 use crate::stored::{ConfirmationGrant, Job, JobKind, LinkedAddress, ReplyAddress};
@@ -48,7 +48,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
     v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
 });
 
-fn credential_of(grant: &ConfirmationGrant) -> Credential {
+pub(crate) fn credential_of(grant: &ConfirmationGrant) -> Credential {
     Credential::new(
         grant.cell,
         &[PURPOSE.label(), &grant.address_hash, &grant.expires_wall_ms.to_string()],
@@ -135,7 +135,7 @@ impl Service {
     pub(crate) async fn address_book(&self, identity: &Address) -> Result<AddressBook, Refusal> {
         let (cell, read) = self.address_record(identity).await?;
         let record = ReplyAddress::or_new(read.as_ref(), identity);
-        let channels = self.context.links.channels.get()?;
+        let channels = &self.channels;
         let mut verified = Vec::new();
         for other in self.verified_identities(identity).await? {
             let is_mailbox = channels.info(&other.account).is_some_and(|channel| channel.is_email);
@@ -153,7 +153,7 @@ impl Service {
         ticket: Option<&Ticket>,
     ) -> Result<SendingMailbox, Refusal> {
         let queue = ticket.map_or("", |ticket| &ticket.queue);
-        Ok(self.context.links.channels.get()?.mailbox_for(&identity.account, queue))
+        Ok(self.channels.mailbox_for(&identity.account, queue))
     }
 
     /// Shows in a new ticket where its unread replies go, unless the lookup is slow or fails.
@@ -231,7 +231,7 @@ impl Service {
         };
 
         let mut writes = self.address_writes(book.read.as_ref(), &book.record);
-        context.links.channels.get()?.enqueue(&mut writes, &mail);
+        self.channels.enqueue(&mut writes, &mail);
         Ok(writes)
     }
 
@@ -263,8 +263,8 @@ impl Service {
     /// Counts a link that a visitor asks for, and returns false if a daily limit withholds it.
     async fn admit_link(&self, address: &str, call: &ForwardCall) -> Result<bool, Refusal> {
         let counted = async {
-            self.context.count_daily(LINKS_PER_CLIENT, &client_of(call), call).await?;
-            self.context.count_daily(LINKS_PER_RECIPIENT, &recipient_of(address), call).await
+            count_daily(&self.context, LINKS_PER_CLIENT, &client_of(call), call).await?;
+            count_daily(&self.context, LINKS_PER_RECIPIENT, &recipient_of(address), call).await
         };
         match counted.await {
             Ok(()) => Ok(true),
@@ -387,8 +387,8 @@ impl Service {
             if record.transcript_ticket_ids.len() >= TRANSCRIPTS_PER_CUSTOMER.per_day {
                 return Err(not_allowed("too many transcripts wait for the confirmation"));
             }
-            self.context.count_daily(TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
-            self.context.count_daily(TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
+            count_daily(&self.context, TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
+            count_daily(&self.context, TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
             record.transcript_ticket_ids.push(ticket.ticket_id.clone());
         }
         Ok((self.address_writes(book.read.as_ref(), &record), Some(email)))

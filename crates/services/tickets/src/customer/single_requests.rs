@@ -142,7 +142,7 @@ impl Service {
 
     /// Deletes a ticket's files, apart from those that another ticket has too.
     async fn release_all_files(&self, cell: u32, record: &TicketRecord) -> Result<(), Refusal> {
-        let files = self.context.links.kept_files.get()?;
+        let files = &self.files;
         let id = record.id();
         for content in
             self.context.store.scan_values::<EntryRecord>(cell, parts::<EntryRecord>(&id)).await?

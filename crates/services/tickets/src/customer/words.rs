@@ -3,7 +3,7 @@
 //! Invariant: the entry names who has recorded it. Nothing proves that the customer wrote it, so on
 //! a mailbox or a messenger it is as doubtful as a form's mail.
 
-use kit::mail_fields::{is_address, is_own};
+use channels::mail_fields::{is_address, is_own};
 use kit::require;
 use ports::requests::{link_tokens, validate};
 use proto_api::v1::{Principal, Refusal};

@@ -57,9 +57,9 @@ async fn get(
     let conversation = desk.context.api.conversation_as_caller(&id, call).await?;
     let found = desk.context.store.get::<Annotations>(cell, &id);
     let consultations = inbox::consultations(desk, cell, &id);
-    let tickets = desk.context.links.conversation_tags.get()?;
     let (found, mut consultations, tags) =
-        futures::future::try_join3(found, consultations, tickets.get(&id)).await?;
+        futures::future::try_join3(found, consultations, desk.tickets.conversation_tags(&id))
+            .await?;
     let mut annotations = found.map(|found| found.value).unwrap_or_default();
     let has_text = !annotations.summary.is_empty()
         || !annotations.late_notes.is_empty()
@@ -110,8 +110,8 @@ async fn tag(
     let store = &desk.context.store;
     let rule = || async {
         desk.context.managed_conversation(&id, call).await?;
-        let tickets = desk.context.links.conversation_tags.get()?;
-        let tags = tickets.change(&id, &add, &remove, principal(call)?).await?;
+        let tags =
+            desk.tickets.change_conversation_tags(&id, &add, &remove, principal(call)?).await?;
         Ok((Transaction::default(), tags))
     };
     let refer = |_: &Vec<String>| Reference::default();

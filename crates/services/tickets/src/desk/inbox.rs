@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use kit::{
-    ChatMention, DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, not_allowed,
-    principal, truncate,
+    DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, not_allowed, principal,
+    truncate,
 };
 use ports::requests::errors::{RefusalExt as _, field_invalid, not_found};
 use ports::requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::ChatMention;
 use crate::desk::Desk;
 use crate::desk::stored::{Grant, Invitation};
 use crate::desk::v1::{self, InboxItem, InboxKind};
@@ -181,16 +182,14 @@ async fn invite(
             _ => grant.mention = Some(invitation.clone()),
         }
         writes.create_or_update(found.as_ref(), &grant);
-        if kind == InboxKind::Mention
-            && let Ok(tickets) = desk.context.links.tickets.get()
-        {
+        if kind == InboxKind::Mention {
             let mention = ChatMention {
                 conversation_id: id,
                 account: &grant.account,
                 user: &grant.user,
                 author_name: &invitation.from_display_name,
             };
-            tickets.announce_mention(&mut writes, &mention);
+            desk.tickets.announce_mention(&mut writes, &mention);
         }
     }
     Ok(writes)
@@ -268,9 +267,7 @@ async fn mark_read(
         if let Some(mention) = &mut grant.mention {
             mention.read = true;
             writes.update(&found, &grant);
-            if let Ok(tickets) = desk.context.links.tickets.get() {
-                tickets.withdraw_mention(&mut writes, &id, &grant.user);
-            }
+            desk.tickets.withdraw_mention(&mut writes, &id, &grant.user);
         }
         Ok((writes, v1::MarkMentionReadResponse {}))
     };

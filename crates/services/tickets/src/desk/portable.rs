@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kit::portable::{CannedReply, Exported, ImportRun, Item, Outcome, Portable, Staff, Verdict};
+use interchange::{CannedReply, Exported, ImportRun, Item, Outcome, Portable, Staff, Verdict};
 use kit::{CONTROL_GROUP, Entity as _, Order, Scan, Store, contended, not_allowed};
 use ports::requests::errors::internal;
 use ports::requests::validate;

@@ -1,7 +1,8 @@
 //! The files of canned replies. A message gets a copy, so erasing it leaves the reply's file alone.
 
+use files::AssetKind;
 use files::assets::{self, AssetRecord};
-use kit::{AssetKind, CONTROL_GROUP, ServiceContext, Transaction, principal, require};
+use kit::{CONTROL_GROUP, ServiceContext, Transaction, principal, require};
 use ports::requests::errors::not_found;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -45,7 +46,7 @@ fn create_upload(
     request: &v1::CreateCannedReplyUploadRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateCannedReplyUploadResponse, Refusal> {
-    let files = desk.context.links.kept_files.get()?;
+    let files = &desk.files;
     let path = files.asset_upload_path(
         AssetKind::ReplyFile,
         &request.name,
@@ -67,7 +68,7 @@ async fn get_download(
     if !reply.is_some_and(|reply| reply.value.files.iter().any(|file| file.id == request.file_id)) {
         return Err(not_found("file", &request.file_id));
     }
-    let files = desk.context.links.kept_files.get()?;
+    let files = &desk.files;
     let path = files.asset_download_path(AssetKind::ReplyFile, &request.file_id)?;
     Ok(v1::GetCannedReplyDownloadResponse { path })
 }
@@ -93,7 +94,7 @@ pub(crate) async fn claim(
 
         let is_readable = readable.iter().flat_map(|reply| &reply.files).any(|file| file.id == *id);
         let uploader = (!is_readable).then_some(caller);
-        assets::claim_upload::<ReplyFile>(&desk.context, id, uploader, writes).await?;
+        assets::claim_upload::<ReplyFile>(&desk.files, id, uploader, writes).await?;
     }
     Ok(())
 }

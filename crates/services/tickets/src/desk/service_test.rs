@@ -1,15 +1,14 @@
 //! Tests of `DeskService`, on in-memory stores and a fake engine.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use files::AssetKind;
 use files::assets::Sweeper;
+use files::testing::upload_asset;
 use kit::redaction::Secrets;
 use kit::testing::FixedStaff;
-use kit::{
-    AnyJob as _, CONTROL_GROUP, ConversationTags, DAY_MS, DataSubject, Redaction, Snapshot, Store,
-};
+use kit::{Address, AnyJob as _, CONTROL_GROUP, DAY_MS, DataSubject, Redaction, Snapshot, Store};
 use ports::RecordReplica as _;
 use ports::requests::errors::{quorum_lost, refusal};
 use ports::requests::methods::Handlers;
@@ -17,10 +16,12 @@ use proto_api::rpc::Rpc;
 use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
 
+use crate::TicketSummary;
 use crate::desk::stored::{Grant, ReplyFile};
 use crate::desk::v1::*;
+use crate::testing::Neighbors;
 
 const ID: &str = "c1-7";
 const ENDED: &str = "c1-6";
@@ -100,32 +101,9 @@ fn declare_engine(handlers: &mut Handlers<Store>) {
     handlers.add::<engine::ListQueuesRequest>(|_, _, _| Box::pin(async { Err(quorum_lost()) }));
 }
 
-/// The tags of the conversation's ticket.
-#[derive(Default)]
-struct TicketTags(tokio::sync::Mutex<BTreeSet<String>>);
-
-#[async_trait::async_trait]
-impl ConversationTags for TicketTags {
-    async fn get(&self, _: &str) -> Result<Vec<String>, Refusal> {
-        Ok(self.0.lock().await.iter().cloned().collect())
-    }
-
-    async fn change(
-        &self,
-        _: &str,
-        add: &[String],
-        remove: &[String],
-        _: &Principal,
-    ) -> Result<Vec<String>, Refusal> {
-        let mut tags = self.0.lock().await;
-        tags.extend(add.iter().cloned());
-        tags.retain(|tag| !remove.contains(tag));
-        Ok(tags.iter().cloned().collect())
-    }
-}
-
 struct Fixture {
     node: TestNode,
+    lower: Neighbors,
 }
 
 deref_to_node!(Fixture);
@@ -134,10 +112,21 @@ impl Fixture {
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.restrict_account(ACCOUNT, &["sha"]);
-        provide!(node, Arc::new(TicketTags::default()), [conversation_tags]);
-        crate::desk::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let lower = Neighbors::without_desk(
+            &node.context,
+            &mut node.registry,
+            &node.memory,
+            Arc::new(STAFF),
+        );
+        let customer = Address { account: ACCOUNT.to_owned(), customer: "ann".to_owned() };
+        let conversation_ids = strings(&[ENDED, ID]);
+        lower.add_ticket(
+            "T1-7",
+            &TicketSummary { customer, conversation_ids, ..Default::default() },
+        );
+        crate::desk::register(&node.context, &mut node.registry, lower.tickets.clone());
         node.serve_engine(&[declare_engine], node.context.store.clone());
-        Self { node }
+        Self { node, lower }
     }
 
     async fn ok<R: Rpc>(&self, user: &str, request: R) -> R::Response {
@@ -292,13 +281,9 @@ async fn replies_are_validated_and_limited() {
 
 #[tokio::test(start_paused = true)]
 async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
-    let mut node = TestNode::with_routing(SAMPLE_ROUTING);
-    let assets = Arc::new(service_testkit::MemoryAssets::default());
-    provide!(node, assets.clone(), [kept_files]);
-    crate::desk::register(&node.context, &mut node.registry, Arc::new(STAFF));
-    node.serve_engine(&[declare_engine], node.context.store.clone());
-    let desk = Fixture { node };
-    let id = "a".repeat(64);
+    let desk = Fixture::start();
+    let files = &desk.lower.files;
+    let id = upload_asset(files, AssetKind::ReplyFile, b"terms", &STAFF.principal(COLLEAGUE)).await;
     let with_file = |request_id: &str| {
         let mut request = set_reply(request_id, "terms", "Our terms", false);
         let file = CannedFile { id: id.clone(), name: "terms.pdf".to_owned() };
@@ -307,8 +292,8 @@ async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
     };
     assert_eq!(desk.refused(OWNER, with_file("a")).await, ErrorReason::NotFound);
     let stored_ids = desk.memory.groups[0].records().usage_of("canned_reply_file").records;
-    assert_eq!(stored_ids, 0, "an invented ID must not take space in the control group");
-    assets.stored.lock().insert(id.clone(), "terms".into());
+    assert_eq!(stored_ids, 0, "another user's ID must not take space in the control group");
+    upload_asset(files, AssetKind::ReplyFile, b"terms", &STAFF.principal(OWNER)).await;
     desk.ok(OWNER, with_file("b")).await;
     let download = GetCannedReplyDownloadRequest {
         shortcut: "terms".to_owned(),
@@ -318,14 +303,14 @@ async fn file_stays_while_a_reply_names_it_and_is_private_with_its_reply() {
     assert_eq!(desk.refused(COLLEAGUE, download).await, ErrorReason::NotFound);
 
     let sweep = || async {
-        let sweeper = Sweeper::<ReplyFile>::new(&desk.context);
+        let sweeper = Sweeper::<ReplyFile>::new(files.clone());
         for _ in 0..2 {
             let records = desk.memory.groups[0].records();
             for due in Vec::from_iter(records.of_kind("canned_reply_file")) {
                 sweeper.fire(&desk.context.store, CONTROL_GROUP, &due).await.unwrap();
             }
         }
-        assets.stored.lock().len()
+        desk.lower.assets().len()
     };
     assert_eq!(sweep().await, 1);
     desk.ok(OWNER, set_reply("c", "terms", "No file", false)).await;
@@ -345,7 +330,8 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
     let found = desk.ok("sue", annotations()).await;
     assert_eq!((found.tags, found.disposition), (tagged.tags, "resolved".to_owned()));
     let records = desk.memory.groups[1].records();
-    let events: Vec<_> = records.events_after(0).map(|entry| entry.event.clone()).collect();
+    let mut events: Vec<_> = records.events_after(0).map(|entry| entry.event.clone()).collect();
+    events.retain(|event| !event.kind.starts_with("ticket."));
     let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
     assert_eq!(kinds, ["conversation.disposition_set"]);
     assert!(!format!("{events:?}").contains("private"));
@@ -482,7 +468,7 @@ async fn summary_and_consultation_are_redacted_and_erased() {
     let desk = Fixture::start();
     desk.ok(OWNER, disposition("resolved")).await;
     desk.ok(OWNER, consult("a", COLLEAGUE)).await;
-    let data = desk.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = desk.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { conversation_ids: vec![ID.to_owned()], ..DataSubject::default() };
 
     let secrets = Secrets::new(&strings(&["private", "refund"]));

@@ -4,8 +4,9 @@
 //! erasure depend on it. One commit creates a ticket for the new customer and merges the old one into
 //! it. The rules of [`crate::edit::merge`] then keep the two histories apart, and carry the wait.
 
-use kit::mail_fields::{is_address, is_own};
-use kit::{CustomerRequests as _, not_allowed, principal, require};
+use channels::mail_fields::{is_address, is_own};
+use customers::CustomerRequests as _;
+use kit::{not_allowed, principal, require};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
@@ -30,9 +31,9 @@ async fn successor_of(
     if old.internal || old.live || !old.is_active() {
         return Err(not_allowed("an internal, live or resolved ticket cannot change its customer"));
     }
-    let context = &service.context;
-    let identity = context.parse_identity("customer", &old.account, &request.customer).await?;
-    let is_same = context.spellings(&old.identity()).contains(&identity);
+    let customers = &service.customers;
+    let identity = customers.parse_identity("customer", &old.account, &request.customer).await?;
+    let is_same = customers.spellings(&old.identity()).contains(&identity);
     require(!is_same, "customer", "is the ticket's customer already")?;
     let customer = identity.customer;
     if old.channel() == TicketChannel::Email {
@@ -50,7 +51,7 @@ async fn successor_of(
         ..Ticket::default()
     };
     service.personalize(&mut ticket, &request.customer_name, "").await;
-    let adapter = service.context.links.channels.get()?.info(&old.account);
+    let adapter = service.channels.info(&old.account);
     ticket.connect(adapter.as_ref(), old.channel());
     service.look_up_reach(&mut ticket).await;
     Ok(ticket)

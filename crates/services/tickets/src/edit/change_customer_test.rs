@@ -1,8 +1,10 @@
 //! Tests of changing a ticket's customer.
 
-use kit::{CustomerAccess, DataSubject, PersonalData as _, Tickets as _};
+use channels::Threads as _;
+use kit::{DataSubject, PersonalData as _};
 use proto_api::v1::{ErrorReason, Priority};
 
+use crate::CustomerAccess;
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address, customer};
 use crate::reply::mail_test::{ANN, deliver, mail, person, reply_with};
 use crate::service_test::DAY;

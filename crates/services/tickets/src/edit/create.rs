@@ -1,9 +1,7 @@
 //! Creates tickets for clients and other services. Sync creates those of conversations.
 
-use kit::{
-    CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, not_allowed, principal,
-    require, retry_on_conflict, truncate,
-};
+use customers::CustomerRequests as _;
+use kit::{CELL_WAIT, Entity as _, not_allowed, principal, require, retry_on_conflict, truncate};
 use ports::requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use ports::requests::{limits, validate};
 use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
@@ -19,7 +17,7 @@ use crate::model::policy::{self, Policy, one_line};
 use crate::model::start::{DEFAULT_SUBJECT, from_identity};
 use crate::stored::TicketRecord;
 use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketSource};
-use crate::{Service, Shared};
+use crate::{NewTicket, Service, Shared, TicketOrigin};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::CreateTicketRequest => create(service, request, call).await,
@@ -73,8 +71,10 @@ async fn origin(
         return Ok((cell, from_conversation(policy, found)));
     }
     let cell = if has_identity {
-        let identity =
-            service.context.parse_identity("customer", &request.account, &request.customer).await?;
+        let identity = service
+            .customers
+            .parse_identity("customer", &request.account, &request.customer)
+            .await?;
         if policy.routing.is_some() && policy.account(&identity.account).is_none() {
             let message = "the channel account is not in the routing configuration";
             return Err(
@@ -213,7 +213,7 @@ impl Service {
     /// Sets how the customer of a ticket without its own conversation is reached.
     fn connect(&self, ticket: &mut Ticket) -> Result<(), Refusal> {
         if !ticket.customer.is_empty() {
-            let adapter = self.context.links.channels.get()?.info(&ticket.account);
+            let adapter = self.channels.info(&ticket.account);
             let is_phone = self.context.is_phone_line(&ticket.account);
             let channel = if is_phone { TicketChannel::Phone } else { TicketChannel::Unspecified };
             ticket.connect(adapter.as_ref(), channel);
@@ -241,16 +241,18 @@ impl Service {
         read: ProfileRead,
     ) -> String {
         let identity = ticket.identity();
-        let customers = self.context.links.customers.get().ok();
-        let Some(customers) = customers.filter(|_| !identity.customer.is_empty()) else {
+        if identity.customer.is_empty() {
             return String::new();
-        };
+        }
+
         let asks_crm = self.policy().is_ok_and(|policy| policy.depends_on_level_or_tags());
-        let lookup = match read {
-            _ if asks_crm => customers.find_with_crm(&identity),
-            ProfileRead::Whole => customers.find(&identity),
-            ProfileRead::LevelAndTags => customers.find_level_and_tags(&identity),
-        };
+        let lookup = Box::pin(async {
+            match read {
+                _ if asks_crm => self.customers.find_with_crm(&identity).await,
+                ProfileRead::Whole => self.customers.find(&identity).await,
+                ProfileRead::LevelAndTags => self.customers.find_level_and_tags(&identity).await,
+            }
+        });
         let Ok(Ok(Some(profile))) = timeout(CELL_WAIT, lookup).await else {
             return String::new();
         };

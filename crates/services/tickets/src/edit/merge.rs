@@ -6,12 +6,10 @@
 //! Invariant: the copies of another customer's entries are not public, and keep their owner. A merged
 //! ticket that leads to no ticket opens again.
 
-use kit::mail_fields::is_own;
+use channels::Purpose;
+use channels::mail_fields::is_own;
 use kit::wording::locales;
-use kit::{
-    CustomerAccess, Entity as _, Order, Purpose, Scan, Stored, not_allowed, principal, require,
-    retry_on_conflict,
-};
+use kit::{Entity as _, Order, Scan, Stored, not_allowed, principal, require, retry_on_conflict};
 use ports::requests::errors::field_invalid;
 use prost::Message as _;
 use proto_api::v1::Refusal;
@@ -20,16 +18,16 @@ use proto_internal::raft::v1::ForwardCall;
 use crate::access::require_may_choose_recipients;
 use crate::edit::events::TicketEvent;
 use crate::edit::{Actor, Edit};
-use crate::link::REDIRECTS_MAX;
 use crate::model::entities::{Dimension, entries_from, parts, parts_prefix};
 use crate::model::policy::{Policy, label, push_recent};
 use crate::model::start::{DEFAULT_SUBJECT, split_record, subject_of};
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
+use crate::threads::REDIRECTS_MAX;
 use crate::v1::{
     self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, Reach, ReplyState, Ticket,
     TicketChanges, TicketChannel, TicketStatus,
 };
-use crate::{Service, Shared};
+use crate::{CustomerAccess, Service, Shared};
 
 const BATCH_ENTRIES_MAX: u32 = 200;
 const BATCH_BYTES_MAX: usize = 256 * 1024;

@@ -1,13 +1,13 @@
 //! Tests of merges and splits.
 
-use kit::{
-    CustomerAccess, DataSubject, Delivery, PersonalData as _, SenderRisk, Tickets as _, Transaction,
-};
+use channels::{Delivery, SenderRisk, Threads as _};
+use kit::{DataSubject, PersonalData as _, Transaction};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Priority};
 
+use crate::CustomerAccess;
 use crate::conversation::sync_test::{answer, ask};
 use crate::fixture_test::{Fixture, address};
-use crate::reply::mail_test::{ANN, deliver, mail, person, reply_with, to};
+use crate::reply::mail_test::{ANN, deliver, file_ids, mail, person, reply_with, to, with_files};
 use crate::service_test::{changes, comment};
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{TicketStatus as Status, *};
@@ -175,7 +175,7 @@ async fn wait_of_the_remaining_ticket_outlasts_a_merge_and_a_failed_reply() {
     fixture.service.report_delivery(&kept, reply.sequence, &bounce, None).await.unwrap();
     fixture.pass(0).await;
     fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap();
-    assert_eq!(fixture.wait_states(&kept), [kit::WaitState::Answered]);
+    assert_eq!(fixture.wait_states(&kept), [ticket_clock::WaitState::Answered]);
 }
 
 /// Returns the copy of a reply in the ticket into which its own was merged.
@@ -203,7 +203,9 @@ async fn copy_of_a_reply_shows_what_becomes_of_the_original() {
 async fn merge_of_two_customers_shows_neither_the_other() {
     let fixture = Fixture::start();
     let kept = write(&fixture, ANN, "mail:a", "one").await;
-    let merged = write(&fixture, BOB, "mail:b", "two").await;
+    let two = with_files(&fixture, BOB, mail(BOB, "two", |_| {})).await;
+    let [file, _] = file_ids(&two);
+    let merged = deliver(&fixture, BOB, "mail:b", two).await;
     let german = fixture
         .create(|request| (request.account, request.customer) = ("mail-de".into(), ANN.into()))
         .await;
@@ -212,7 +214,7 @@ async fn merge_of_two_customers_shows_neither_the_other() {
     let entries = fixture.read("root", &kept).await.unwrap().entries;
     let copy = entries.iter().find(|entry| entry.text == "two").unwrap();
     assert!(!copy.public && copy.public_elsewhere);
-    assert!(fixture.others.kept.lock().contains(&format!("{kept}/two.pdf")));
+    assert!(fixture.keeps(&kept, &file));
     write(&fixture, BOB, "mail:b", "three").await;
     assert_eq!(fixture.ticket(&merged).await.status(), Status::Open);
     let subject = |name| DataSubject { identity: address("mail-us", name), ..Default::default() };

@@ -2,7 +2,8 @@
 //!
 //! Invariant: a message for an external channel is enqueued in the transaction that adds its entry.
 
-use kit::{MessageFile, OutboxMail, OutboxMessage, Purpose, not_allowed};
+use channels::{MessageFile, OutboxMail, OutboxMessage, Purpose};
+use kit::not_allowed;
 use proto_api::v1::Refusal;
 
 use crate::edit::Edit;

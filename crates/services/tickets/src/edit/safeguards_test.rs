@@ -1,6 +1,6 @@
 //! Tests that no message is lost or buried, and that no limit can be bypassed.
 
-use kit::{NewTicket, TicketOrigin, Tickets as _};
+use customers::CustomerProfile;
 use proto_api::v1::ErrorReason::{Conflict, NotFound};
 
 use crate::conversation::sync_test::ask;
@@ -8,6 +8,7 @@ use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
 use crate::rules::rules_test::rule;
 use crate::service_test::{DAY, changes, list, reply};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
+use crate::{NewTicket, TicketOrigin};
 
 async fn follow_up(fixture: &Fixture, survey_id: &str, queue: &str) -> String {
     let new = NewTicket {
@@ -103,8 +104,14 @@ async fn compensation_limit_covers_all_identities_of_a_profile() {
 #[tokio::test(start_paused = true)]
 async fn compensation_goes_to_a_supervisor_before_the_client_gives_up() {
     let fixture = Fixture::start();
+    let identities = vec![address("mail-de", "silent@example.com"), address("web-us", "silent")];
+    fixture.node.lower.add_profile(&CustomerProfile { identities, ..CustomerProfile::default() });
+    let ticket_id = fixture.requested("web-us", "silent").await;
+
+    // The profile is in the cell of its first identity.
+    fixture.memory.groups[2].set_quorum(false);
     let request = RequestCompensationRequest {
-        ticket_id: fixture.requested("web-us", "silent").await,
+        ticket_id,
         amount_minor: 2_000,
         reason: "Voucher".to_owned(),
         ..Default::default()

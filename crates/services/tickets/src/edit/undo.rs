@@ -6,7 +6,8 @@
 //! - An undo overwrites nothing: a later status or message makes the change final, and after any
 //!   other change only the status returns.
 
-use kit::{Purpose, Transaction, not_allowed, principal};
+use channels::Purpose;
+use kit::{Transaction, not_allowed, principal};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
@@ -159,7 +160,7 @@ impl Service {
         let mut writes = Transaction::default();
         let mut withdrawn = Vec::new();
         for sequence in &undo.held_sequences {
-            self.context.links.channels.get()?.cancel(&mut writes, cell, id, *sequence).await?;
+            self.channels.cancel(&mut writes, cell, id, *sequence).await?;
             if let Some(read) = self.entry(cell, id, *sequence).await? {
                 let rollback = self.rollback(cell, &found.value, &read.value).await?;
                 withdrawn.push((read, rollback));

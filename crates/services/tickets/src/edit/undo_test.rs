@@ -1,8 +1,8 @@
 //! Tests of undoing a change of the status.
 
-use kit::WaitState;
 use proto_api::v1::Priority;
 use proto_api::v1::author::Kind as By;
+use ticket_clock::WaitState;
 
 use crate::conversation::sync_test::answer;
 use crate::edit::undo::STATUS_UNDO_MS;

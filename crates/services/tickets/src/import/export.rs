@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use kit::portable::{Exported, File, Item, Message, Thread};
+use interchange::{Exported, File, Item, Message, Thread};
 use kit::{Address, Entity as _, Order, Page, Scan, invalid_page_token};
 use proto_api::v1::{ErrorReason, Refusal};
 
@@ -67,7 +67,7 @@ impl Service {
 
     /// Returns a file's content, or `None` if it was deleted.
     async fn exported_file(&self, owner: &Address, id: &str) -> Result<Option<Bytes>, Refusal> {
-        match self.context.links.files.get()?.get(owner, id).await {
+        match self.files.get(owner, id).await {
             Ok((_, bytes)) => Ok(Some(bytes)),
             Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
             Err(refused) => Err(refused),

@@ -1,6 +1,6 @@
 //! Pure rules: what a ticket and its comments are in an export.
 
-use kit::portable::{self, Author, Identity, Mail, Mailbox, Message, Staff, Status, Thread};
+use interchange::{Author, Identity, Mail, Mailbox, Message, Staff, Status, Thread};
 use proto_api::v1::Priority;
 
 use crate::stored::{EntryRecord, TicketRecord};
@@ -31,10 +31,10 @@ pub fn thread_of(record: &TicketRecord, prefix: &str) -> Thread {
             TicketStatus::Resolved | TicketStatus::Merged => Status::Resolved,
         },
         priority: match ticket.priority() {
-            Priority::Low => portable::Priority::Low,
-            Priority::Unspecified | Priority::Normal => portable::Priority::Normal,
-            Priority::High => portable::Priority::High,
-            Priority::Urgent => portable::Priority::Urgent,
+            Priority::Low => interchange::Priority::Low,
+            Priority::Unspecified | Priority::Normal => interchange::Priority::Normal,
+            Priority::High => interchange::Priority::High,
+            Priority::Urgent => interchange::Priority::Urgent,
         },
         for_supervisors: ticket.source() == TicketSource::Survey,
         assignee: staff(&ticket.assignee, &ticket.assignee_name),

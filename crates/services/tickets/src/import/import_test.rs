@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kit::portable::{
+use channels::Threads as _;
+use interchange::{
     Author, File, Identity, ImportRun, Item, Mail, Mailbox, Message, Outcome, Portable, Staff,
     Status, Thread, Verdict,
 };
 use kit::testing::set_retention;
-use kit::{DAY_MS, Entity as _, Retention, Tickets as _};
+use kit::{DAY_MS, Entity as _, Retention};
 use proto_api::v1::{ErrorReason, Refusal};
 use types::routing_config::QueueStaff;
 
@@ -123,12 +124,12 @@ async fn reports_learn_of_open_tickets_at_their_import_and_after_lost_events() {
         let fixture = Fixture::start();
         import(&fixture, thread(&fixture, status, 2, &["first"])).await;
         fixture.pass(1).await;
-        assert_eq!(fixture.events(kit::TicketClock::EVENT), events);
+        assert_eq!(fixture.events(ticket_clock::TicketClock::EVENT), events);
 
         let now_ms = fixture.service.context.now_ms().to_string();
         fixture.happen("report.events_lost", "", &[("fromWallMs", &now_ms)]).await;
         fixture.pass(1).await;
-        assert_eq!(fixture.events(kit::TicketClock::EVENT), 2 * events);
+        assert_eq!(fixture.events(ticket_clock::TicketClock::EVENT), 2 * events);
     }
 }
 
@@ -281,7 +282,7 @@ async fn deadline_counts_from_the_import_until_a_repeat_resolves_the_ticket() {
     import(&fixture, thread(&fixture, Status::Resolved, 0, &["first"])).await;
     fixture.pass(1).await;
     assert_eq!(fixture.ticket(TICKET).await.status(), TicketStatus::Resolved);
-    assert_eq!(fixture.wait_states(TICKET), [kit::WaitState::Dropped]);
+    assert_eq!(fixture.wait_states(TICKET), [ticket_clock::WaitState::Dropped]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use kit::portable::{self, Author, MBOX_ID_PREFIX, Mailbox, Message, Status, Thread, Verdict};
-use kit::{Entity as _, MailAddress, MailEnvelope, queue_config, truncate};
+use channels::{MailAddress, MailEnvelope};
+use interchange::{Author, MBOX_ID_PREFIX, Mailbox, Message, Status, Thread, Verdict};
+use kit::{Entity as _, queue_config, truncate};
 use ports::requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use ports::requests::{normalize, validate};
 use prost::Message as _;
@@ -127,10 +128,10 @@ fn set_status(ticket: &mut Ticket, thread: &Thread, now_ms: u64) {
     ticket.snoozed_until_wall_ms =
         if status == TicketStatus::Snoozed { thread.snoozed_until_ms } else { 0 };
     ticket.set_priority(match thread.priority {
-        portable::Priority::Low => Priority::Low,
-        portable::Priority::Normal => Priority::Normal,
-        portable::Priority::High => Priority::High,
-        portable::Priority::Urgent => Priority::Urgent,
+        interchange::Priority::Low => Priority::Low,
+        interchange::Priority::Normal => Priority::Normal,
+        interchange::Priority::High => Priority::High,
+        interchange::Priority::Urgent => Priority::Urgent,
     });
 }
 

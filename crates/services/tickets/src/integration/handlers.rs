@@ -6,8 +6,8 @@ use proto_api::v1::{ErrorReason, Principal, Refusal};
 
 use crate::Service;
 use crate::integration::external_id::{self, Claim};
-use crate::link::Located;
 use crate::stored::TicketRecord;
+use crate::threads::Located;
 
 /// The limit of `CreateTicketRequest.external_id`.
 const BYTES_MAX: usize = 255;

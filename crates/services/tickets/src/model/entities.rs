@@ -11,9 +11,11 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use customers::GivenAddress;
 use kit::block_list::without_alias;
-use kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, GivenAddress, Order, Scan};
+use kit::{Address, DAY_MS, DataClass, Entity, Order, Scan};
 
+use crate::CustomerAccess;
 use crate::model::policy;
 use crate::model::state::TicketState;
 use crate::stored::{

@@ -1,6 +1,6 @@
 //! The entries of a timeline, with their files and mail headers.
 
-use kit::mail_fields::Recipients;
+use channels::mail_fields::Recipients;
 use kit::one_line;
 use proto_api::v1::{Attachment, Refusal};
 use types::text::is_blank;

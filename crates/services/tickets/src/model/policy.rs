@@ -63,8 +63,8 @@ pub struct Policy {
     pub control: kit::Snapshot,
     /// The staff users.
     pub staff: Arc<dyn StaffDirectory>,
-    /// Absent until the service that provides it has started.
-    pub channels: Option<Arc<dyn kit::Channels>>,
+    /// Absent only where records are built without a node, as for benchmarks.
+    pub channels: Option<Arc<channels::Channels>>,
     /// The current time, in Unix milliseconds.
     pub now_ms: u64,
     /// The store's era, in which new entries are numbered.

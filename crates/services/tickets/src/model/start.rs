@@ -1,6 +1,7 @@
 //! What a ticket or an entry starts with, whether it has arrived, was created by staff or is imported.
 
-use kit::{Address, MailAddress, MailEnvelope, SenderRisk, truncate};
+use channels::{MailAddress, MailEnvelope, SenderRisk};
+use kit::{Address, truncate};
 use ports::requests::{limits, normalize};
 use types::text::is_blank;
 

@@ -1,7 +1,8 @@
 //! A ticket's state, and how its customer is reached.
 
+use channels::ChannelInfo;
 use kit::block_list::{ANONYMOUS_PREFIX, visitor_block_ids};
-use kit::{Address, ChannelInfo, not_allowed};
+use kit::{Address, not_allowed};
 use proto_api::v1::Refusal;
 use types::text::is_blank;
 

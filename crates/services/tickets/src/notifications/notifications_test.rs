@@ -1,8 +1,9 @@
 //! Tests of the notifications that leave the console.
 
-use kit::{CONTROL_GROUP, ChatMention, OutboundPause, Tickets as _, Transaction};
+use kit::{CONTROL_GROUP, OutboundPause, Transaction};
 use proto_api::v1::ErrorReason::{FieldInvalid, NotAllowed, PermissionDenied};
 
+use crate::ChatMention;
 use crate::fixture_test::{FELIX, Fixture, GRACE};
 use crate::v1::*;
 

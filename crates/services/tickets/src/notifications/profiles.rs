@@ -86,7 +86,7 @@ async fn get(
     let profile = own_profile(service, call).await?;
     let push_key = service.push_sender().await?.public_key();
     let user = service.staff.get(&principal(call)?.name)?;
-    let mailbox = service.staff_mailbox()?;
+    let mailbox = service.staff_mailbox();
     let choices = TOPICS.map(|topic| profile.choice(topic)).to_vec();
     let devices = profile.devices.into_iter().map(describe);
     Ok(v1::GetNotificationSettingsResponse {

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use channels::{OutboxMail, OutboxMessage, STAFF_THREAD_PREFIX};
 use futures::future::join_all;
 use kit::{
-    Address, CONTROL_GROUP, Entity as _, HOUR_MS, Job, MINUTE_MS, Next, OutboxMail, OutboxMessage,
-    RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Transaction, retry_on_conflict,
+    Address, CONTROL_GROUP, Entity as _, HOUR_MS, Job, MINUTE_MS, Next, RetryPolicy, SealedValue,
+    Stored, Transaction, retry_on_conflict,
 };
 use platform::outbound::http::root_cause;
 use platform::outbound::web_push::{Outcome, Sender, Subscription};
@@ -124,12 +125,10 @@ fn subscription_of(device: &Device) -> Subscription<'_> {
 
 impl Service {
     /// Returns the account and the address of the mailbox that writes to staff, if one is connected.
-    pub(super) fn staff_mailbox(&self) -> Result<Option<(String, String)>, Refusal> {
-        let channels = self.context.links.channels.get()?;
-        Ok(self.context.staff_mailbox(&*channels).map(|account| {
-            let address = channels.info(&account).unwrap_or_default().public_address;
-            (account, address)
-        }))
+    pub(super) fn staff_mailbox(&self) -> Option<(String, String)> {
+        let account = self.channels.staff_mailbox()?;
+        let address = self.channels.info(&account).unwrap_or_default().public_address;
+        Some((account, address))
     }
 
     /// Adds a mail to the outbox, unless no mailbox is connected or the user's address is its own.
@@ -139,7 +138,7 @@ impl Service {
         email: &str,
         summary: &Summary<'_>,
     ) -> Result<(), Refusal> {
-        let mailbox = self.staff_mailbox()?;
+        let mailbox = self.staff_mailbox();
         let mailbox = mailbox.filter(|(_, address)| !address.eq_ignore_ascii_case(email));
         let Some((account, _)) = mailbox else {
             return Ok(());
@@ -156,7 +155,7 @@ impl Service {
             give_up_ms: self.context.now_ms() + AGE_MS_MAX,
             ..OutboxMessage::default()
         };
-        self.context.links.channels.get()?.enqueue(writes, &message);
+        self.channels.enqueue(writes, &message);
         Ok(())
     }
 

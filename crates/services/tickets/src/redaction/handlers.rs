@@ -21,7 +21,7 @@ kit::declare_handlers!(|service: &Shared, given, call| {
 });
 
 async fn redact(
-    service: &Service,
+    service: &Shared,
     given: &v1::RedactEntryRequest,
     call: &ForwardCall,
 ) -> Result<v1::RedactEntryResponse, Refusal> {
@@ -32,7 +32,9 @@ async fn redact(
         let (_, found) = service.visible(&id, caller).await?;
         let read = service.entry(cell, &id, given.sequence).await?;
         let content = read.ok_or_else(|| not_found("entry", &given.sequence.to_string()))?.value;
-        let job = request::redaction(context, caller, given, &found.value, &content).await?;
+        let job =
+            request::redaction(context, &service.files, caller, given, &found.value, &content)
+                .await?;
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.log(EntryKind::Redacted, "").number = given.sequence;
@@ -47,7 +49,7 @@ async fn redact(
     let job_id = request::job_id(caller, &given.request_id);
     let (complete, has_hidden_tickets) = tokio::join!(
         await_completion(context, cell, &job_id),
-        Box::pin(has_hidden_tickets(context, caller, &id))
+        Box::pin(has_hidden_tickets(service, caller, &id))
     );
     let entry = service.written_entry(&id, given.sequence, call).await?;
     Ok(v1::RedactEntryResponse { complete, entry, has_hidden_tickets })

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use files::FileKeepers as _;
 use futures::future::join_all;
 use kit::redaction::Secrets;
 use kit::{
@@ -25,6 +26,7 @@ use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::RedactConversationRequest;
 use tokio::time::{sleep, timeout};
 
+use crate::Shared;
 use crate::model::entities::part_id;
 use crate::model::policy::parse_id;
 use crate::redaction::request::may_redact;
@@ -54,22 +56,22 @@ pub async fn await_completion(context: &ServiceContext, cell: u32, id: &str) -> 
 
 /// Returns true unless the caller is known to see every ticket that a ticket's merges and splits lead
 /// to. It ignores what those tickets say, because the caller could otherwise search a hidden one.
-pub async fn has_hidden_tickets(
-    context: &ServiceContext,
+pub(crate) async fn has_hidden_tickets(
+    service: &Shared,
     caller: &Principal,
     ticket_id: &str,
 ) -> bool {
     if sees_everything(caller) {
         return false;
     }
-    let redactor = Redactor(context.clone());
+    let redactor = Redactor(service.clone());
     let search = timeout(COMPLETION_WAIT, redactor.leads_to_hidden(caller, ticket_id)).await;
     let found = search.unwrap_or_else(|_| Err(read_timed_out()));
-    context.tolerate("find the tickets of a redaction", found).unwrap_or(true)
+    service.context.tolerate("find the tickets of a redaction", found).unwrap_or(true)
 }
 
 /// The job of [`RedactionJob`].
-pub(crate) struct Redactor(pub(crate) ServiceContext);
+pub(crate) struct Redactor(pub(crate) Shared);
 
 #[async_trait::async_trait]
 impl Job for Redactor {
@@ -92,7 +94,7 @@ impl Job for Redactor {
         due: &Stored<RedactionJob>,
         writes: &mut Transaction,
     ) -> Result<Next<RedactionJob>, Refusal> {
-        let store = &self.0.store;
+        let store = &self.0.context.store;
         let mut job = due.clone();
         if !job.value.ticket_id.is_empty() {
             Box::pin(self.apply(cell, &job.value)).await?;
@@ -113,7 +115,7 @@ impl Job for Redactor {
         }
 
         if job.value.needs_purge {
-            store.request_purge(self.0.now_ms()).await?;
+            store.request_purge(self.0.context.now_ms()).await?;
         }
         writes.require_unchanged(&job).delete::<RedactionJob>(&job.value.id);
         Ok(Next::Written)
@@ -179,14 +181,15 @@ impl Redactor {
 
     async fn change_note(&self, cell: u32, job: &RedactionJob) -> Result<(), Refusal> {
         let id = part_id(&job.ticket_id, job.note_sequence);
-        let Some(Stored { value: note, .. }) = self.0.store.get::<EntryRecord>(cell, &id).await?
+        let Some(Stored { value: note, .. }) =
+            self.0.context.store.get::<EntryRecord>(cell, &id).await?
         else {
             return Ok(());
         };
         if job.needs_purge {
             let mut writes = Transaction::default();
             writes.outlast_restores(&restored::of_deletion(job, &note));
-            self.0.store.commit(cell, writes).await?;
+            self.0.context.store.commit(cell, writes).await?;
         }
 
         let nothing = Redaction::default();
@@ -235,13 +238,21 @@ impl Redactor {
                 break;
             }
             let (cell, _) = parse_id(&id)?;
-            if self.0.store.lacks_cell(cell) {
+            if self.0.context.store.lacks_cell(cell) {
                 continue;
             }
             let is_hidden = hidden.contains(&id);
             let only = is_hidden.then_some(&seen);
-            let rewrite =
-                Rewrite { context: &self.0, cell, ticket_id: &id, job, redaction, note, only };
+            let rewrite = Rewrite {
+                context: &self.0.context,
+                files: &self.0.files,
+                cell,
+                ticket_id: &id,
+                job,
+                redaction,
+                note,
+                only,
+            };
             let Some(mut visited) = Box::pin(until_uncontended(&rewrite)).await? else {
                 continue;
             };
@@ -275,10 +286,10 @@ impl Redactor {
         via: Option<&String>,
     ) -> Result<bool, Refusal> {
         let (cell, _) = parse_id(ticket_id)?;
-        if self.0.store.lacks_cell(cell) {
+        if self.0.context.store.lacks_cell(cell) {
             return Ok(false);
         }
-        let Some(found) = self.0.store.get::<TicketRecord>(cell, ticket_id).await? else {
+        let Some(found) = self.0.context.store.get::<TicketRecord>(cell, ticket_id).await? else {
             return Ok(false);
         };
 
@@ -287,7 +298,7 @@ impl Redactor {
         if !is_part && !may_redact(caller, &found.value) {
             return Ok(true);
         }
-        Ok(!self.0.links.file_keepers.get()?.shows_ticket(caller, ticket_id).await?)
+        Ok(!self.0.shows_ticket(caller, ticket_id).await?)
     }
 
     /// Returns true if a ticket's merges and splits lead to one that the caller may not see.
@@ -298,11 +309,12 @@ impl Redactor {
         let mut pending = vec![first_id.to_owned()];
         while let Some(id) = pending.pop() {
             let (cell, _) = parse_id(&id)?;
-            if self.0.store.lacks_cell(cell) {
+            if self.0.context.store.lacks_cell(cell) {
                 continue;
             }
             let reading = Rewrite {
-                context: &self.0,
+                context: &self.0.context,
+                files: &self.0.files,
                 cell,
                 ticket_id: &id,
                 job: &RedactionJob::default(),
@@ -351,8 +363,10 @@ impl Redactor {
 
     async fn redact_transcript(&self, request: RedactConversationRequest) -> Result<(), Refusal> {
         let (cell, _) = kit::locate_conversation(&request.conversation_id)?;
-        match self.0.api.call_as_system(&request).await {
-            Err(refused) if is_conversation_gone(&refused) || self.0.store.lacks_cell(cell) => {
+        match self.0.context.api.call_as_system(&request).await {
+            Err(refused)
+                if is_conversation_gone(&refused) || self.0.context.store.lacks_cell(cell) =>
+            {
                 Ok(())
             }
             result => result.map(drop),
@@ -377,14 +391,14 @@ impl Redactor {
     }
 
     fn services(&self) -> Vec<Arc<dyn PersonalData>> {
-        self.0.links.personal_data.lock().iter().filter_map(Weak::upgrade).collect()
+        self.0.context.extensions.personal_data.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Makes Sync copy a conversation now. A copy that has read it before its redaction then conflicts.
     async fn sync(&self, conversation_id: &str) -> Result<(), Refusal> {
         let conversation_id = conversation_id.to_owned();
         let request = GetTicketRequest { conversation_id, ..GetTicketRequest::default() };
-        match self.0.api.call_as_system(&request).await {
+        match self.0.context.api.call_as_system(&request).await {
             Err(refused) if refused.reason() != ErrorReason::NotFound => Err(refused),
             _ => Ok(()),
         }

@@ -1,5 +1,6 @@
 //! Checks what staff ask to redact, edit or delete, and turns it into a job.
 
+use files::Files;
 use kit::redaction::Secrets;
 use kit::{ServiceContext, require, sees_everything};
 use ports::requests::errors::{RefusalExt as _, field_invalid, permission_denied};
@@ -47,6 +48,7 @@ pub(crate) fn may_redact(caller: &Principal, record: &TicketRecord) -> bool {
 /// error repeats a text.
 pub async fn redaction(
     context: &ServiceContext,
+    files: &Files,
     caller: &Principal,
     request: &RedactEntryRequest,
     record: &TicketRecord,
@@ -69,7 +71,7 @@ pub async fn redaction(
         let missing = || field_invalid("attachment_ids", "must be files of the entry");
         job.files.push(file.ok_or_else(missing)?.clone());
     }
-    let body = timeline::read_body(context, &content.owner_in(record.ticket()), content).await?;
+    let body = timeline::read_body(files, &content.owner_in(record.ticket()), content).await?;
     let texts = request.texts.clone();
     let entry = entry.clone();
     let check = move || texts.iter().try_for_each(|text| check_text(text, &entry, &body));

@@ -184,7 +184,7 @@ impl Redactor {
     /// Waits until no cell has a job.
     async fn until_idle(&self) -> Result<(), Refusal> {
         let scan = Scan::prefix(RedactionJob::KIND, Order::Id, "");
-        while !self.0.store.scan_cells::<RedactionJob>(scan.clone()).await?.is_empty() {
+        while !self.0.context.store.scan_cells::<RedactionJob>(scan.clone()).await?.is_empty() {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -201,7 +201,7 @@ impl Redactor {
                 continue;
             };
             let owner = content.value.owner_in(ticket.value.ticket());
-            let body = timeline::read_body(&self.0, &owner, &content.value).await?;
+            let body = timeline::read_body(&self.0.files, &owner, &content.value).await?;
             let entry = content.value.entry();
             texts.extend(secrets_in(redacted, entry, &body));
             let removed = entry.attachments.iter().filter(|it| redacted.file_ids.contains(&it.id));
@@ -221,9 +221,13 @@ impl Redactor {
                 files: files.clone(),
                 needs_purge: true,
                 limited_caller: entries[0].limited_caller.clone(),
-                ..request::new_job(&self.0.env.random.uuid(), &ticket_id, self.0.now_ms())
+                ..request::new_job(
+                    &self.0.context.env.random.uuid(),
+                    &ticket_id,
+                    self.0.context.now_ms(),
+                )
             });
-            self.0.store.commit(cell, writes).await?;
+            self.0.context.store.commit(cell, writes).await?;
         }
         Ok(())
     }
@@ -245,21 +249,22 @@ impl Redactor {
         }
 
         let mut note = content.value.clone();
-        let job_id = self.0.env.random.uuid();
+        let job_id = self.0.context.env.random.uuid();
         // The result lacks what an edit has added. Its earlier time keeps the next change from taking
         // it for the version in which that change has measured its offsets.
-        let edited_ms = if changed.is_edited { wall_ms.saturating_sub(1) } else { self.0.now_ms() };
+        let edited_ms =
+            if changed.is_edited { wall_ms.saturating_sub(1) } else { self.0.context.now_ms() };
         let job = request::replace_note(&job_id, &mut note, text.as_deref(), edited_ms);
         let mut record = ticket.value.clone();
         record.ticket.get_or_insert_default().redactions += 1;
         let mut writes = Transaction::default();
         writes.update(&ticket, &record).update(&content, &note).put(&job).use_reserve();
-        self.0.store.commit(cell, writes).await?.map(drop).ok_or_else(contended)
+        self.0.context.store.commit(cell, writes).await?.map(drop).ok_or_else(contended)
     }
 
     /// Returns an entry, unless it is newer than the backup.
     async fn find(&self, redacted: &RedactedEntry) -> Result<Option<Found>, Refusal> {
-        let store = &self.0.store;
+        let store = &self.0.context.store;
         let (cell, _) = parse_id(&redacted.ticket_id)?;
         let id = part_id(&redacted.ticket_id, redacted.sequence);
         let content = match store.get::<EntryRecord>(cell, &id).await? {
@@ -284,11 +289,11 @@ impl Redactor {
     ) -> Result<Option<Stored<EntryRecord>>, Refusal> {
         let conversation_id = redacted.conversation_id.clone();
         let (cell, _) = kit::locate_conversation(&conversation_id)?;
-        if self.0.store.lacks_cell(cell) {
+        if self.0.context.store.lacks_cell(cell) {
             return Ok(None);
         }
         let request = GetTicketRequest { conversation_id, ..GetTicketRequest::default() };
-        let ticket_id = match self.0.api.call_as_system(&request).await {
+        let ticket_id = match self.0.context.api.call_as_system(&request).await {
             Ok(response) => response.ticket.unwrap_or_default().ticket_id,
             Err(refused)
                 if refused.reason() == ErrorReason::NotFound || is_conversation_gone(&refused) =>
@@ -299,7 +304,8 @@ impl Redactor {
         };
 
         let (cell, _) = parse_id(&ticket_id)?;
-        let entries = self.0.store.scan_all::<EntryRecord>(cell, parts::<EntryRecord>(&ticket_id));
+        let entries =
+            self.0.context.store.scan_all::<EntryRecord>(cell, parts::<EntryRecord>(&ticket_id));
         Ok(entries.await?.into_iter().find(|content| {
             let entry = content.value.entry();
             entry.kind() == EntryKind::Comment

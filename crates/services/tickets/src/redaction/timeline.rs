@@ -9,10 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use files::Files;
 use kit::{Address, Entity as _, Redaction, ServiceContext, Stored, Transaction, contended};
 use ports::requests::errors::is_permanent;
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::Service;
 use crate::model::entities::parts;
 use crate::redaction::fields::Origin;
 use crate::redaction::{fields, html, original, restored};
@@ -75,16 +77,15 @@ impl Visited {
     }
 
     /// Ends the ticket's hold on the files that its entries have lost, which normally deletes them.
-    pub(crate) async fn release_files(&self, context: &ServiceContext) -> Result<(), Refusal> {
+    pub(crate) async fn release_files(&self, service: &Service) -> Result<(), Refusal> {
         for (owner, content) in &self.unreleased {
-            let files = context.links.kept_files.get()?;
             for id in content.replaced_files.keys().filter(|id| !self.used_files.contains(*id)) {
-                files.release(owner, id, &self.ticket_id).await?;
+                service.files.release(owner, id, &self.ticket_id).await?;
             }
             let forget = |stored: &mut EntryRecord| {
                 stored.replaced_files.retain(|id, _| !content.replaced_files.contains_key(id));
             };
-            context.store.amend(self.cell, &content.id(), forget).await?;
+            service.context.store.amend(self.cell, &content.id(), forget).await?;
         }
         Ok(())
     }
@@ -92,14 +93,14 @@ impl Visited {
 
 /// Returns a mail's HTML, or an empty string if it has none or that has expired.
 pub(crate) async fn read_body(
-    context: &ServiceContext,
+    files: &Files,
     owner: &Address,
     content: &EntryRecord,
 ) -> Result<String, Refusal> {
     let Some(parts) = content.mail.as_ref().filter(|parts| !parts.html_file_id.is_empty()) else {
         return Ok(String::new());
     };
-    match context.links.files.get()?.get(owner, &parts.html_file_id).await {
+    match files.get(owner, &parts.html_file_id).await {
         Ok((_, bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(String::new()),
         Err(refused) => Err(refused),
@@ -109,6 +110,7 @@ pub(crate) async fn read_body(
 /// Applies a redaction to the records of one ticket.
 pub(crate) struct Rewrite<'a> {
     pub(crate) context: &'a ServiceContext,
+    pub(crate) files: &'a Files,
     pub(crate) cell: u32,
     pub(crate) ticket_id: &'a str,
     pub(crate) job: &'a RedactionJob,
@@ -184,7 +186,7 @@ impl Rewrite<'_> {
         let before = content.clone();
         fields::redact_entry(content, self.redaction);
         let compute = &self.context.env.compute;
-        let mut former_body = read_body(self.context, owner, content).await?;
+        let mut former_body = read_body(self.files, owner, content).await?;
         let mut body = String::new();
         if !former_body.is_empty() {
             let secrets = self.redaction.secrets.clone();
@@ -241,14 +243,13 @@ impl Rewrite<'_> {
         bytes: Bytes,
         writes: &mut Transaction,
     ) -> Result<String, Refusal> {
-        let links = &self.context.links;
-        let files = links.files.get()?;
+        let files = self.files;
         if let Some(small) = files.small_mail(name, &bytes) {
             files.add_small(writes, self.cell, owner, &small, self.ticket_id).await?;
             return Ok(small.attachment.id);
         }
         let id = files.put_mail(owner, name, bytes).await?.id;
-        Ok(links.kept_files.get()?.keep(owner, &id, self.ticket_id).await?.id)
+        Ok(files.keep(owner, &id, self.ticket_id).await?.id)
     }
 
     /// Commits `writes` with the ticket's redacted record, unless neither changes anything.

@@ -1,11 +1,10 @@
 //! Composes the mails of staff, starts a ticket with one, and shows a stored mail. The rules are in
 //! [`crate::reply::mail`].
 
-use kit::mail_fields::{Recipients, is_own};
-use kit::{
-    Address, CustomerRequests as _, Entity as _, OutboxMail, Transaction, not_allowed, principal,
-    require, truncate,
-};
+use channels::OutboxMail;
+use channels::mail_fields::{Recipients, is_own};
+use customers::CustomerRequests as _;
+use kit::{Address, Entity as _, Transaction, not_allowed, principal, require, truncate};
 use ports::requests::errors::{field_invalid, not_found, refusal};
 use ports::requests::{limits, validate};
 use proto_api::v1::{ErrorReason, Principal, Refusal};
@@ -287,8 +286,7 @@ impl Service {
             }
 
             // A small body commits with the reply. A large one is stored first, as a file.
-            let links = &self.context.links;
-            let (files, owner, html) = (links.files.get()?, ticket.identity(), html.into());
+            let (files, owner, html) = (&self.files, ticket.identity(), html.into());
             let file = match files.small_mail(BODY_NAME, &html) {
                 Some(small) => {
                     let file = small.attachment.clone();
@@ -297,7 +295,7 @@ impl Service {
                 }
                 None => {
                     let id = files.put_mail(&owner, BODY_NAME, html).await?.id;
-                    links.kept_files.get()?.keep(&owner, &id, &ticket.ticket_id).await?
+                    files.keep(&owner, &id, &ticket.ticket_id).await?
                 }
             };
             mail.headers.has_html = true;
@@ -318,7 +316,7 @@ impl Service {
         let mut writes = Transaction::default();
         for file in comment.mail.iter().flat_map(|mail| &mail.small_files) {
             let (cell, id) = self.locate(&ticket.ticket_id)?;
-            let files = self.context.links.files.get()?;
+            let files = &self.files;
             files.add_small(&mut writes, cell, &ticket.identity(), file, &id).await?;
         }
         Ok(writes)
@@ -413,7 +411,7 @@ impl Service {
         caller: &Principal,
     ) -> Result<TicketRecord, Refusal> {
         self.context.channel_account(&recipient.account)?;
-        let channel = self.context.links.channels.get()?.info(&recipient.account);
+        let channel = self.channels.info(&recipient.account);
         if !channel.as_ref().is_some_and(|channel| channel.is_email) {
             return Err(not_allowed("the channel account is not a mailbox"));
         }
@@ -509,7 +507,7 @@ async fn get_mail(
     let content = content.ok_or_else(|| not_found("mail", &request.sequence.to_string()))?;
     let owner = content.owner_in(found.value.ticket());
     let parts = content.mail.clone().unwrap_or_default();
-    let files = service.context.links.files.get()?;
+    let files = &service.files;
     let mut response = v1::GetTicketMailResponse::default();
     if !parts.original_file_id.is_empty() {
         response.original_url = files.url(&owner, &parts.original_file_id, PATH_MS)?;

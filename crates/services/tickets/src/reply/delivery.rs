@@ -3,11 +3,9 @@
 //! Invariant: a ticket does not stay resolved on the strength of an answer that never arrives. A
 //! messenger's ticket does not continue in a conversation whose transcript has a canceled reply.
 
+use channels::Delivery;
 use futures::stream::{self, StreamExt as _};
-use kit::{
-    CELL_WAIT, Delivery, Entity as _, Stored, Transaction, not_allowed, principal,
-    retry_on_conflict,
-};
+use kit::{CELL_WAIT, Entity as _, Stored, Transaction, not_allowed, principal, retry_on_conflict};
 use ports::requests::errors::not_found;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -288,7 +286,7 @@ async fn cancel(
             return Err(not_allowed("the reply cannot be canceled, because the widget shows it"));
         }
         let mut writes = Transaction::default();
-        let channels = service.context.links.channels.get()?;
+        let channels = &service.channels;
         channels.cancel(&mut writes, cell, &id, request.sequence).await?;
         let conversation_id = &read.value.entry().conversation_id;
         let is_open = found.value.state().has_conversation(conversation_id);

@@ -10,11 +10,11 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use files::FileKeepers;
 use futures::future::{join_all, try_join_all};
 use kit::token::TokenPurpose;
 use kit::{
-    Address, Entity as _, FileKeepers, MINUTE_MS, Transaction, not_allowed, principal, require,
-    sees_everything,
+    Address, Entity as _, MINUTE_MS, Transaction, not_allowed, principal, require, sees_everything,
 };
 use ports::requests::errors::{
     REASON_HEADER, exhausted, field_invalid, is_transient, not_found, permission_denied,
@@ -87,7 +87,7 @@ impl Service {
             let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             require(is_id && seen.insert(id), "attachment_ids", "must be distinct IDs of files")?;
         }
-        let files = self.context.links.kept_files.get()?;
+        let files = &self.files;
         let owner = owner(ticket)?;
         if caller.role() != Role::Customer && !sees_everything(caller) {
             try_join_all(ids.iter().map(|id| files.check_access(caller, &owner, id))).await?;
@@ -138,7 +138,7 @@ impl Service {
             return Ok(());
         }
         let (owner, ticket_id) = (ticket.identity(), &ticket.ticket_id);
-        let files = self.context.links.kept_files.get()?;
+        let files = &self.files;
         let others = files.keep_with(writes, cell, &owner, ids, ticket_id).await?;
         self.keep_each(&owner, others.iter().collect(), ticket_id).await
     }
@@ -152,7 +152,7 @@ impl Service {
         if ids.is_empty() {
             return Ok(());
         }
-        let files = self.context.links.kept_files.get()?;
+        let files = &self.files;
         let mut keeps = Vec::new();
         for id in ids {
             keeps.push(files.keep(owner, id, ticket_id));
@@ -202,7 +202,7 @@ async fn create_upload(
         owner(found.value.ticket())?;
         grant.ticket_id = found.value.id();
     }
-    let limit = service.context.links.files.get()?.size_bytes_max();
+    let limit = service.files.size_bytes_max();
     if request.size_bytes > limit {
         let message = format!("the file exceeds the limit of {limit} bytes");
         return Err(refusal(ErrorReason::MessageTooLarge, message));
@@ -233,7 +233,7 @@ async fn store(
             (Some(cell), owner(found.value.ticket())?)
         }
     };
-    let files = service.context.links.files.get()?;
+    let files = &service.files;
     files.put_draft(&owner, cell, &grant.name, bytes, &grant.uploader).await
 }
 
@@ -269,7 +269,7 @@ async fn get_download(
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {
     let caller = principal(call)?;
     let id = &request.attachment_id;
-    let files = service.context.links.files.get()?;
+    let files = &service.files;
     if request.sequence == 0
         && matches!(caller.role(), Role::Agent | Role::Supervisor | Role::Admin)
     {
@@ -278,7 +278,7 @@ async fn get_download(
         } else {
             owner(service.visible(&request.ticket_id, caller).await?.1.value.ticket())?
         };
-        service.context.links.kept_files.get()?.check_access(caller, &owner, id).await?;
+        service.files.check_access(caller, &owner, id).await?;
         return Ok(v1::GetTicketDownloadResponse { url: files.url(&owner, id, PATH_MS)? });
     }
     let is_customer = caller.role() == Role::Customer;

@@ -7,9 +7,9 @@
 //! its recipients did not have only if that is the latest one, the customer is on both, and that
 //! recipient is new to the thread.
 
+use channels::mail_fields::Recipients;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use kit::mail_fields::Recipients;
 use kit::wording::locales;
 use kit::{account_config, queue_config};
 use ports::requests::access::visibility::UNPROVEN_PREFIX;

@@ -1,10 +1,12 @@
 //! Tests of email tickets.
 
-use kit::{
-    DataSubject, Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail,
-    PersonalData as _, SenderRisk, Tickets as _, Transaction, WaitState,
+use channels::{
+    Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail, SenderRisk,
+    Threads as _,
 };
+use kit::{DataSubject, PersonalData as _, Transaction};
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Principal, Role};
+use ticket_clock::WaitState;
 
 use crate::conversation::sync_test::answer;
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
@@ -40,6 +42,26 @@ pub(crate) fn mail(from: &str, text: &str, change: impl FnOnce(&mut MailEnvelope
     }
 }
 
+/// Stores the files of a [`mail`] for a customer, and gives them the IDs that they get.
+pub(crate) async fn with_files(
+    fixture: &Fixture,
+    customer: &str,
+    mut envelope: Envelope,
+) -> Envelope {
+    let owner = address("mail-us", customer);
+    let original = envelope.mail.as_mut().and_then(|mail| mail.original.as_mut());
+    for file in envelope.files.iter_mut().map(|file| &mut file.attachment).chain(original) {
+        file.id = fixture.put_file(&owner, &file.id).await;
+    }
+    envelope
+}
+
+/// Returns the IDs of a mail's file and of its original.
+pub(crate) fn file_ids(envelope: &Envelope) -> [String; 2] {
+    let original = envelope.mail.clone().unwrap().original.unwrap();
+    [envelope.files[0].attachment.id.clone(), original.id]
+}
+
 /// Delivers a mail in a customer's thread as `channels` does, with a greeting. Returns the ticket's ID.
 pub(crate) async fn deliver(
     fixture: &Fixture,
@@ -73,10 +95,12 @@ pub(crate) fn to(addresses: &[&str]) -> Option<NewMail> {
 async fn each_thread_is_one_ticket_and_a_late_answer_finds_it() {
     let fixture = Fixture::start();
     let copied = |mail: &mut MailEnvelope| mail.cc = vec![person("bob@example.com")];
-    let first = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", copied)).await;
+    let one = with_files(&fixture, ANN, mail(ANN, "one", copied)).await;
+    let [_, original] = file_ids(&one);
+    let first = deliver(&fixture, ANN, "mail:a", one).await;
     let bulk = mail(ANN, "two", |mail| mail.is_bulk = true);
     assert_ne!(deliver(&fixture, ANN, "mail:b", bulk).await, first);
-    assert!(fixture.others.kept.lock().contains(&format!("{first}/one.eml")));
+    assert!(fixture.keeps(&first, &original));
     fixture.move_to(&first, Status::Resolved).await;
     fixture.pass(400 * DAY).await;
     for (sender, key) in [("bob@example.com", Some("mail:a")), ("eve@example.com", None)] {
@@ -275,8 +299,8 @@ async fn failed_copies_are_remarks_on_a_sent_mail() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
     let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
-    let copy = |name: &str| kit::Delivery::CopiesFailed(name.to_owned());
-    for report in [copy("bob"), kit::Delivery::Sent, copy("cat"), copy("bob")] {
+    let copy = |name: &str| channels::Delivery::CopiesFailed(name.to_owned());
+    for report in [copy("bob"), channels::Delivery::Sent, copy("cat"), copy("bob")] {
         fixture.service.report_delivery(&id, entry.sequence, &report, None).await.unwrap();
     }
     let found = fixture.read("root", &id).await.unwrap();
@@ -302,7 +326,7 @@ async fn forward_and_its_answer_stay_hidden_from_the_customer() {
     assert!(found.entries.iter().any(|entry| entry.text == "secret" && !entry.public));
     assert_eq!(found.ticket.unwrap().status(), Status::Open);
     let admin = Principal { role: Role::Admin.into(), ..Principal::default() };
-    let for_model = kit::Dialogues::latest(&*fixture.service, &id, &admin).await.unwrap();
+    let for_model = fixture.service.dialogue(&id, &admin).await.unwrap();
     let texts = Vec::from_iter(for_model.messages.into_iter().map(|(_, message)| message.text));
     assert!(texts[0] == "one" && !texts.concat().contains("secret"), "{texts:?}");
     for (recipient, quoted) in [(COURIER, "secret"), (ANN, "one")] {
@@ -445,8 +469,9 @@ async fn new_mail_starts_a_ticket_that_waits_for_the_customer() {
 async fn participants_mail_is_exported_and_erased_with_them() {
     let fixture = Fixture::start();
     let copied = |mail: &mut MailEnvelope| mail.cc = vec![person(EVE)];
-    let first = mail(ANN, "one", copied);
-    let mut second = mail(EVE, "secret", |_| {});
+    let first = with_files(&fixture, ANN, mail(ANN, "one", copied)).await;
+    let mut second = with_files(&fixture, ANN, mail(EVE, "secret", |_| {})).await;
+    let ([shared, _], secrets) = (file_ids(&first), file_ids(&second));
     second.files.extend(first.files.clone());
     let id = deliver(&fixture, ANN, "mail:a", first).await;
     deliver(&fixture, ANN, "mail:a", second).await;
@@ -457,8 +482,7 @@ async fn participants_mail_is_exported_and_erased_with_them() {
     fixture.service.erase(&subject("mail-us")).await.unwrap();
     assert_eq!(fixture.texts(&id).await, ["one", "Thanks"]);
     assert_eq!(fixture.ticket(&id).await.preview, "");
-    let kept = fixture.others.kept.lock().join(" ");
-    assert!(kept.contains("one.pdf") && !kept.contains("secret"), "{kept}");
+    assert!(fixture.keeps(&id, &shared) && !secrets.iter().any(|file| fixture.keeps(&id, file)));
     let ann = DataSubject { identity: address("mail-us", ANN), ..Default::default() };
     let left = format!("{:?}", fixture.service.export(&ann).await.unwrap());
     assert!(left.contains("one") && !left.contains(EVE), "{left}");

@@ -4,7 +4,7 @@
 //! mail stores it as a file of the customer, so a later logo does not change earlier mails.
 
 use channel_adapter::html;
-use kit::SmallFile;
+use files::SmallFile;
 use proto_api::v1::Attachment;
 use types::text::is_blank;
 use types::text::template::{Value, fill_named};

@@ -90,7 +90,6 @@ async fn set_template(
     request: &v1::SetMailboxSignatureRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetMailboxSignatureResponse, Refusal> {
-    let links = &service.context.links;
     let mut template = SignatureTemplate {
         account: request.account.clone(),
         html: html::sanitize(&request.html),
@@ -102,12 +101,12 @@ async fn set_template(
     require(!template.html.contains("src=\"cid:"), "html", problem)?;
     if !request.logo.is_empty() {
         let is_image = request.logo.len() <= LOGO_BYTES_MAX && logo(&template).is_some();
-        let file = links.files.get()?.small_mail("logo", &request.logo).filter(|_| is_image);
+        let file = service.files.small_mail("logo", &request.logo).filter(|_| is_image);
         require(file.is_some(), "logo", "must be a PNG, JPEG or GIF image of at most 32 KiB")?;
         template.logo_id = file.map(|file| file.attachment.id).unwrap_or_default();
     }
     let is_removal = is_blank(&template.html) && template.logo.is_empty();
-    let mailbox = links.channels.get()?.info(&request.account).filter(|channel| channel.is_email);
+    let mailbox = service.channels.info(&request.account).filter(|channel| channel.is_email);
     if mailbox.is_none() && !is_removal {
         return Err(not_allowed("the channel account is not a mailbox"));
     }

@@ -1,7 +1,7 @@
 //! A ticket's mail thread: its subject, its participants and its third parties.
 
-use kit::OutboxMail;
-use kit::mail_fields::{Recipients, bare_subject};
+use channels::OutboxMail;
+use channels::mail_fields::{Recipients, bare_subject};
 use types::text::is_blank;
 
 use crate::model::check::SUBJECT_BYTES_MAX;
@@ -23,7 +23,7 @@ pub struct ComposedMail {
     /// What the entry stores besides the headers.
     pub parts: MailParts,
     /// What must be stored together with the entry: its HTML if that is small, and its logo.
-    pub small_files: Vec<kit::SmallFile>,
+    pub small_files: Vec<files::SmallFile>,
     /// What the channel needs in order to send it.
     pub outbox: OutboxMail,
     /// True if the customer must not see it.

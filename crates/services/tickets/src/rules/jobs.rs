@@ -1,6 +1,6 @@
 //! The work of rules that needs a conversation.
 
-use kit::Purpose;
+use channels::Purpose;
 use ports::requests::errors::is_transient;
 use proto_api::v1::{PostNoticeRequest, Refusal};
 

@@ -1,8 +1,7 @@
 //! Tests of rules and macros.
 
-use kit::{
-    CONTROL_GROUP, Delivery, Dispatcher as _, Purpose, SenderRisk, Tickets as _, Transaction,
-};
+use channels::{Delivery, Purpose, SenderRisk, Threads as _};
+use kit::{CONTROL_GROUP, Dispatcher as _, Transaction};
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal, Priority, Role};
 
@@ -426,7 +425,7 @@ async fn macro_answers_in_the_callers_name_once_and_leaves_an_unseen_message_ope
         ["one", "Thanks", format!("Refunded {mailed}").as_str()]
     );
     assert_eq!(fixture.outcomes(&mailed).await, [RuleOutcome::Notified]);
-    assert_eq!(fixture.wait_states(&mailed), [kit::WaitState::Answered]);
+    assert_eq!(fixture.wait_states(&mailed), [ticket_clock::WaitState::Answered]);
     let offered = fixture.call("root", ListMacrosRequest { ticket_id: taken }).await.unwrap();
     assert!(offered.macros.is_empty());
 }

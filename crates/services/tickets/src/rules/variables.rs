@@ -1,6 +1,6 @@
 //! Fills in the variables of rules and macros, such as `{{customer.name}}`.
 
-use kit::first_name;
+use customers::first_name;
 use types::text::template::{Value, fill_named};
 
 use crate::v1::Ticket;

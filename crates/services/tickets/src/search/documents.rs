@@ -12,8 +12,8 @@ use std::fmt::Display;
 use std::ops::Range;
 
 use kit::{
-    Address, AgentVisibility, Entity as _, Page, RequestFacts, Scan, SearchDocument, SearchHit,
-    SearchHits, SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything,
+    Address, AgentVisibility, Entity as _, Page, RequestFacts, Scan, Snapshot, Stored, allows,
+    sees_everything,
 };
 use ports::requests::access::visibility::is_listed_in;
 use proto_api::v1::{Principal, Refusal, Role};
@@ -22,6 +22,7 @@ use records::Record;
 use crate::Service;
 use crate::model::entities::{customer_key, entries_from, parts};
 use crate::model::policy::Policy;
+use crate::search::query::{SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource};
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{EntryKind, Ticket, TicketEntry, TicketSource, TicketStatus};
 use crate::views::criteria::Criteria;
@@ -96,7 +97,7 @@ pub(crate) async fn hits(
     criteria: &Criteria<'_>,
     limit: usize,
 ) -> Result<Vec<SearchHit>, Refusal> {
-    let search = service.context.links.search.get()?;
+    let search = service.search.get()?;
     Ok(search.query(cell, &query(criteria, limit)).await?.hits)
 }
 
@@ -115,7 +116,7 @@ pub(crate) async fn newest(
     if !customers.is_empty() {
         query.filters.push(any_of("customer", customers.iter().map(customer_key)));
     }
-    service.context.links.search.get()?.query(cell, &query).await
+    service.search.get()?.query(cell, &query).await
 }
 
 fn query(criteria: &Criteria<'_>, limit: usize) -> SearchQuery {

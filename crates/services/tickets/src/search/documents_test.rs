@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kit::{
-    Entity as _, Returned, Search, SearchHit, SearchHits, SearchQuery, SearchSource as _, Snapshot,
-    Transaction,
-};
+use kit::{Entity as _, Returned, Snapshot, Transaction};
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 
 use crate::Shared;
 use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
 use crate::model::policy::format_id;
+use crate::search::query::{Search, SearchHit, SearchHits, SearchQuery, SearchSource as _};
 use crate::service_test::{comment, list};
 use crate::stored::TicketRecord;
 use crate::v1::*;
@@ -55,7 +53,7 @@ impl Index {
 pub(crate) fn with_index() -> (Fixture, Arc<dyn Search>) {
     let fixture = Fixture::start();
     let index: Arc<dyn Search> = Arc::new(Index(fixture.service.clone()));
-    fixture.service.context.links.search.set(&index);
+    fixture.service.search.set(&index);
     (fixture, index)
 }
 
@@ -193,7 +191,7 @@ async fn words_can_be_in_the_subject_and_in_different_comments() {
 async fn number_finds_its_ticket_for_those_who_may_see_it() {
     let node = Node::start();
     let (_fixture, empty_index) = with_index();
-    node.context.links.search.set(&empty_index);
+    node.service.search.set(&empty_index);
     node.put(1, [node_test::ticket(1042, TRAVEL, |_| {})]).await;
     for query in ["1042", "#1042", "t1-1042"] {
         let filter = TicketFilter { query: query.to_owned(), ..Default::default() };

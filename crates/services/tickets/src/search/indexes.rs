@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use kit::{LocalCopies, SearchSource, ServiceContext, group_name};
+use kit::{LocalCopies, ServiceContext, group_name};
 use parking_lot::Mutex;
 use platform::Compute;
 use records::Records;
@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::search::directory;
 use crate::search::model::View;
+use crate::search::query::SearchSource;
 use crate::search::record_index::{RecordIndex, directory_name};
 use crate::search::stored::{IndexHits, IndexQuery};
 
@@ -171,15 +172,17 @@ impl Running {
 /// The indexes of this node.
 pub(crate) struct Indexes {
     context: ServiceContext,
+    source: Weak<dyn SearchSource>,
     running: Mutex<BTreeMap<(u32, &'static str), Arc<Running>>>,
     /// Runs searches, so that they wait for neither updates nor snapshots.
     readers: Mutex<Option<Compute>>,
 }
 
 impl Indexes {
-    pub(crate) fn start(context: &ServiceContext) -> Arc<Self> {
+    pub(crate) fn start(context: &ServiceContext, source: Weak<dyn SearchSource>) -> Arc<Self> {
         let indexes = Arc::new(Self {
             context: context.clone(),
+            source,
             running: Mutex::default(),
             readers: Mutex::default(),
         });
@@ -202,7 +205,7 @@ impl Indexes {
     pub(crate) async fn search(&self, query: IndexQuery) -> Result<IndexHits, Failure> {
         let replica = self.context.store.replica(query.cell);
         let replica = replica.ok_or(Failure::Unavailable)?;
-        let source = self.sources().into_iter().find(|source| source.index() == query.index);
+        let source = self.source.upgrade().filter(|source| source.index() == query.index);
         let source = source.ok_or(Failure::Unavailable)?;
         if count(&replica.records(), &*source) == 0 {
             return Ok(IndexHits::default());
@@ -211,11 +214,6 @@ impl Indexes {
         let view = running.view().await.ok_or(Failure::Unavailable)?;
         let hits = blocking(&self.readers()?, move || Ok(view.search(&query)?)).await;
         hits.inspect_err(|_| running.damaged.cancel())
-    }
-
-    fn sources(&self) -> Vec<Arc<dyn SearchSource>> {
-        let sources = self.context.links.search_sources.lock();
-        sources.iter().filter_map(Weak::upgrade).collect()
     }
 
     fn records(&self, cell: u32, source: &Arc<dyn SearchSource>) -> Arc<Running> {
@@ -262,7 +260,7 @@ impl Indexes {
                     continue;
                 };
                 local.push(group_name(cell));
-                for source in self.sources() {
+                if let Some(source) = self.source.upgrade() {
                     // An index on disk must drop erased records even if it is never searched.
                     let is_stored = stored.contains(&directory_name(cell, &*source));
                     if is_stored || count(&replica.records(), &*source) >= EAGER_RECORDS_MIN {
@@ -289,7 +287,7 @@ impl LocalCopies for Indexes {
         let store = &self.context.store;
         let mut unused = directory::names(&self.context).await;
         for cell in store.cells().into_iter().filter(|cell| store.replica(*cell).is_some()) {
-            for source in self.sources() {
+            if let Some(source) = self.source.upgrade() {
                 let name = directory_name(cell, &*source);
                 if unused.contains(&name) && !self.records(cell, &source).purge().await {
                     return Err(format!("the search index {name} is not up to date"));

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::{PeerHandler, Search, SearchHit, SearchHits, SearchQuery, group_name};
+use kit::{PeerHandler, group_name};
 use ports::requests::errors::{RefusalExt as _, message_malformed, refusal};
 use ports::requests::limits;
 use prost::Message as _;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::search::Service;
 use crate::search::model::HITS_MAX;
+use crate::search::query::{Search, SearchHit, SearchHits, SearchQuery};
 use crate::search::stored::{Filter, IndexHit, IndexHits, IndexQuery, Positions};
 
 /// The name of the peer method.

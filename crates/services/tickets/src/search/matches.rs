@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use fulltext::{Highlighter, Passage};
 use futures::future::{try_join, try_join_all};
-use kit::{Address, Cursors, Merged, Run, SearchHits, invalid_page_token, principal, require};
+use kit::{Address, Cursors, Merged, Run, invalid_page_token, principal, require};
 use ports::requests::limits::PageLimits;
 use ports::requests::{normalize, validate};
 use proto_api::v1::Refusal;
@@ -15,6 +15,7 @@ use proto_internal::raft::v1::ForwardCall;
 
 use crate::model::policy;
 use crate::search::documents::{self, Searched, comment_parts, position_at, ticket_parts};
+use crate::search::query::SearchHits;
 use crate::stored::TicketRecord;
 use crate::v1::{self, TextSpan, TicketFilter, TicketMatch};
 use crate::views::criteria::Criteria;
@@ -72,7 +73,7 @@ async fn checked_customers(
     for given in &request.customers {
         validate::name("customers.account", &given.account)?;
         validate::customer_id(&normalize::customer(&given.customer))?;
-        customers.extend(service.context.spellings_of(&given.account, &given.customer).await);
+        customers.extend(service.customers.spellings_of(&given.account, &given.customer).await);
     }
     Ok(customers)
 }

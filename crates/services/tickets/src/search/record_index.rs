@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fulltext::{Document, Index, Recent, Writer};
-use kit::{SearchDocument, SearchSource, ServiceContext, Snapshot, group_name};
+use kit::{ServiceContext, Snapshot, group_name};
 use parking_lot::Mutex;
 use platform::{Compute, Env};
 use records::{Key, Query, Record, Records, Scan};
@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::search::directory::{self, Opened};
 use crate::search::indexes::{Demand, Failure, Indexer, blocking};
 use crate::search::model::View;
+use crate::search::query::{SearchDocument, SearchSource};
 
 /// Changing this rebuilds every directory. It must change with the terms of any source's documents.
 const FORMAT: u32 = 5;

@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use kit::testing::{self, MemoryStore};
-use kit::{
-    LocalCopies as _, Search as _, SearchDocument, SearchQuery, SearchSource, ServiceContext,
-};
+use kit::{LocalCopies as _, ServiceContext};
 use platform::disk::index::{Index, IndexError, IndexFactory};
 use platform::memory::{MemoryDisk, MemoryIndexes};
 use platform::{Compute, CreateMode, DiskQueue, OpenFileOptions};
 use proto_api::v1::Refusal;
 use records::{Key, REVISION_INDEX, Record, Txn};
 
+use crate::search::query::{Search as _, SearchDocument, SearchQuery, SearchSource};
 use crate::search::{Cells, Service};
 
 /// Every cell is on the node `fra-n1`.
@@ -98,10 +97,8 @@ impl Fixture {
         let directory = tempfile::tempdir().unwrap();
         context.data_dir = directory.path().to_owned();
         let notes = Arc::<Notes>::default();
-        let source: Arc<dyn SearchSource> = notes.clone();
-        (context.links.search_sources.lock()).push(Arc::downgrade(&source));
         Self {
-            service: crate::search::start(&context, Arc::new(OneHost)),
+            service: crate::search::start(&context, Arc::new(OneHost), &(notes.clone() as _)),
             context,
             memory,
             notes,
@@ -138,7 +135,8 @@ impl Fixture {
     async fn restart(&mut self, meanwhile: impl FnOnce(&Path)) {
         self.stop().await;
         meanwhile(&self.directory.path().join("search/c1.notes"));
-        self.service = crate::search::start(&self.context, Arc::new(OneHost));
+        self.service =
+            crate::search::start(&self.context, Arc::new(OneHost), &(self.notes.clone() as _));
     }
 
     async fn write(&self, kind: &str, puts: &[(&str, &[u8])], deletes: &[&str]) {

@@ -4,14 +4,15 @@
 //! Invariant: the control group holds a customer's address only if an operator has entered it, and no
 //! residency can apply to it.
 
+use customers::AddressForm;
 use futures::future::join_all;
 use kit::block_list::{
     BLOCK_KIND, Blocked, is_blockable_email, names_of, parse_domain, parse_network,
 };
 use kit::recovery::endings::Ending;
 use kit::{
-    Address, AddressForm, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan,
-    Transaction, is_unlimited, not_allowed, principal, require,
+    Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, ResidentText, Scan, Transaction,
+    is_unlimited, not_allowed, principal, require,
 };
 use ports::requests::errors::{field_invalid, permission_denied};
 use ports::requests::limits::PageLimits;
@@ -203,7 +204,7 @@ pub(crate) async fn parse(
         BlockKind::Customer => {
             service.context.channel_account(&request.account)?;
             validate::customer_id(&value)?;
-            let identity = service.context.identity(&request.account, &value).await;
+            let identity = service.customers.identity(&request.account, &value).await;
             Ok((Blocked::Customer(&identity).id(), identity.customer))
         }
         BlockKind::Network => {

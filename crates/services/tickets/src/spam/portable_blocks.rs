@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kit::portable::{
-    self, Exported, ImportRun, Item, Outcome, Portable, Verdict, check_hash, commit_together,
-    page_of,
+use interchange::{
+    Exported, ImportRun, Item, Outcome, Portable, Verdict, check_hash, commit_together, page_of,
 };
 use kit::{CONTROL_GROUP, Transaction};
 use ports::requests::errors::{field_invalid, internal};
@@ -33,7 +32,7 @@ pub(crate) struct Blocks(pub(crate) Arc<Service>);
 
 impl Blocks {
     /// Returns the entry that an item stands for.
-    async fn entry_of(&self, item: &portable::Block) -> Result<Block, Refusal> {
+    async fn entry_of(&self, item: &interchange::Block) -> Result<Block, Refusal> {
         let known = KINDS.iter().find(|(name, _)| *name == item.kind);
         let problem = "must be customer, network, email, domain or phone";
         let (name, kind) = known.ok_or_else(|| field_invalid("kind", problem))?;
@@ -61,9 +60,9 @@ impl Blocks {
     }
 
     /// Returns the item for an entry, or `None` if another cluster cannot use it.
-    async fn item_of(&self, block: Block) -> Option<portable::Block> {
+    async fn item_of(&self, block: Block) -> Option<interchange::Block> {
         let (kind, hash) = block.id.split_once('-')?;
-        let by_value = portable::Block {
+        let by_value = interchange::Block {
             kind: kind.to_owned(),
             account: block.account,
             value: block.value,
@@ -78,13 +77,13 @@ impl Blocks {
         if block.kind == i32::from(BlockKind::Network) {
             return None;
         }
-        Some(portable::Block { value: String::new(), hash: hash.to_owned(), ..by_value })
+        Some(interchange::Block { value: String::new(), hash: hash.to_owned(), ..by_value })
     }
 
     /// Returns the record to store, or `None` if the entry has ended or is listed already.
     async fn new_record(
         &self,
-        item: &portable::Block,
+        item: &interchange::Block,
         added: &BTreeSet<String>,
     ) -> Result<Option<BlockRecord>, Refusal> {
         let service = &*self.0;

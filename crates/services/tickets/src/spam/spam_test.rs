@@ -1,7 +1,8 @@
 //! Tests of marking tickets as spam, and of the block list.
 
+use channels::SenderRisk;
+use kit::DataSubject;
 use kit::block_list::Blocked;
-use kit::{DataSubject, SenderRisk, Tickets as _};
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use futures::future::{try_join_all, try_join3};
 use kit::{
-    CELL_WAIT, Entity, Merged, RETURNED_MAX, Returned, Run, Scan, SearchHit, conversation_cell,
+    CELL_WAIT, Entity, Merged, RETURNED_MAX, Returned, Run, Scan, conversation_cell,
     invalid_page_token, merge_runs, merged_page, principal,
 };
 use ports::requests::limits::PageLimits;
@@ -20,6 +20,7 @@ use crate::model::policy::{self, Policy};
 use crate::model::{check, in_order_of_time};
 use crate::reply::compose::QUOTABLE_ENTRIES;
 use crate::search::documents;
+use crate::search::query::SearchHit;
 use crate::stored::replica_query::Kind;
 use crate::stored::{EntryRecord, Notification, PageQuery, TicketRecord};
 use crate::v1::{self, Ticket, TicketFilter};
@@ -202,7 +203,7 @@ impl<'a> Selection<'a> {
     async fn spellings(&self) -> Vec<Self> {
         let TicketFilter { account, customer, .. } = &self.criteria.filter;
         let mut selections = Vec::new();
-        for spelling in self.service.context.spellings_of(account, customer).await {
+        for spelling in self.service.customers.spellings_of(account, customer).await {
             let criteria = self.criteria.with_customer(spelling.customer);
             selections.push(Self { service: self.service, criteria });
         }

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use channels::testing::Neighbors;
 use futures::StreamExt as _;
 use kit::testing::{FixedStaff, second_node};
-use kit::{Entity, Responses, Transaction};
+use kit::{Entity, Responses, StaffDirectory, Transaction};
 use proto_api::rpc::{Rpc, StreamRpc as _, decode_response};
 use proto_api::v1::{ErrorReason, Role};
 use proto_internal::raft::v1::ForwardCall;
@@ -22,6 +23,7 @@ use crate::v1::{
     TicketNotification, TicketOrder, TicketStatus, TicketView, WatchInboxRequest,
     WatchInboxResponse,
 };
+use crate::{Service, Shared};
 
 /// An agent at the site `iad`, who serves [`TRAVEL`].
 pub(crate) const GRACE: &str = "grace-miller";
@@ -103,6 +105,8 @@ pub(crate) fn number_of(ticket_id: &str) -> u64 {
 
 pub(crate) struct Node {
     pub(crate) node: TestNode,
+    pub(crate) service: Shared,
+    pub(crate) lower: Neighbors,
 }
 
 deref_to_node!(Node);
@@ -111,18 +115,20 @@ impl Node {
     pub(crate) fn start() -> Self {
         let node = TestNode::default();
         *node.cluster.routing.lock() = Some(routing());
-        Self::with(node)
+        Self::with(node, Arc::new(STAFF))
     }
 
     /// Starts another node, which has no replica of any cell.
     pub(crate) fn start_second(&self) -> Self {
-        Self::with(self.sibling(second_node(&self.context, &self.memory)))
+        Self::with(self.sibling(second_node(&self.context, &self.memory)), Arc::new(STAFF))
     }
 
     /// Registers the service on `node`.
-    fn with(mut node: TestNode) -> Self {
-        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
-        Self { node }
+    pub(crate) fn with(mut node: TestNode, staff: Arc<dyn StaffDirectory>) -> Self {
+        let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory);
+        let service = Service::above(&lower, node.context.clone(), staff);
+        crate::install(&service, &mut node.registry);
+        Self { node, service, lower }
     }
 
     /// Writes records to a group, at most 250 in one transaction.

@@ -1,32 +1,29 @@
-//! The [`Tickets`] link, through which other services and the channels reach tickets.
+//! Finds the ticket in which a message continues, and lets the channels reach it as [`Threads`].
 
 use std::collections::BTreeSet;
 
-use kit::mail_fields::is_own;
+use channels::mail_fields::is_own;
+use channels::{ChannelChange, Delivery, Envelope, MessageRelation, Thread, Threads};
 use kit::{
-    Address, ChannelChange, ChatMention, DAY_MS, Delivery, Entity as _, Envelope, MINUTE_MS,
-    MessageRelation, NewTicket, Scan, Stored, Thread, TicketSummary, Tickets, Transaction,
-    ask_groups, retry_on_conflict, truncate,
+    Address, DAY_MS, Entity as _, MINUTE_MS, Scan, Stored, Transaction, ask_groups,
+    retry_on_conflict, truncate,
 };
 use ports::requests::errors::{RefusalExt as _, refusal};
 use ports::requests::limits;
-use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
+use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 
+use crate::Service;
 use crate::conversation::current::CatchUp;
-use crate::edit::seen::is_kept_for_reading;
 use crate::edit::{Actor, Edit};
 use crate::model::check::SUBJECT_BYTES_MAX;
 use crate::model::entities::{customer_key, envelope_id, mail_key, message_key, part_id};
 use crate::model::policy::one_line;
 use crate::model::start::{MAIL_ID_BYTES_MAX, mail_of};
-use crate::stored::{
-    EntryRecord, EnvelopeRecord, LatestTicket, Notification, ReplyAddress, TicketRecord,
-};
+use crate::stored::{EntryRecord, EnvelopeRecord, LatestTicket, ReplyAddress, TicketRecord};
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, Mailbox, Reach, Relation, RelationKind, ReplyState,
     TicketAttachment, TicketChannel,
 };
-use crate::{Service, notifications};
 
 /// For how long after its resolution a ticket takes a messenger's next message.
 pub(crate) const JOIN_WINDOW_MS: u64 = 7 * DAY_MS;
@@ -45,7 +42,7 @@ pub(crate) const FILES_MAX: usize = 100;
 pub(crate) type Located = (u32, Stored<TicketRecord>);
 
 /// Converts an envelope to the entry that it becomes.
-fn entry_of(envelope: &Envelope, is_quiet: bool) -> EntryRecord {
+pub(crate) fn entry_of(envelope: &Envelope, is_quiet: bool) -> EntryRecord {
     let mut content = EntryRecord::comment(truncate(&envelope.text, limits::TEXT_BYTES_MAX), true);
     content.is_quiet = is_quiet;
     if let Some(mail) = &envelope.mail {
@@ -214,12 +211,12 @@ impl Service {
 
     /// Returns the addresses and aliases of all mailboxes.
     pub(crate) fn own_addresses(&self) -> Result<Vec<String>, Refusal> {
-        Ok(self.context.links.channels.get()?.own_addresses())
+        Ok(self.channels.own_addresses())
     }
 
     /// Returns the address from which a ticket's mails leave, if it is known.
     pub(crate) fn sender_address(&self, record: &TicketRecord) -> Option<Mailbox> {
-        let channel = self.context.links.channels.get().ok()?.info(&record.ticket().account)?;
+        let channel = self.channels.info(&record.ticket().account)?;
         let alias = channel.aliases.into_iter().find(|alias| *alias == record.mail().alias);
         let address = alias.unwrap_or(channel.public_address);
         (!address.is_empty()).then(|| Mailbox { address, name: String::new() })
@@ -293,7 +290,7 @@ impl Service {
 
     /// Adds an entry unless the ticket has the author's message with its ID, and returns its sequence
     /// number.
-    async fn add_once(
+    pub(crate) async fn add_once(
         &self,
         id: &str,
         actor: Actor,
@@ -333,95 +330,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl Tickets for Service {
-    fn reply_target_ms(&self, queue: &str) -> Result<u64, Refusal> {
-        let policy = self.policy()?;
-        let mut accounts = policy.routing.iter().flat_map(|config| &config.channel_accounts);
-        let mailbox = accounts.find(|(id, account)| {
-            let info = policy.channels.as_ref().and_then(|channels| channels.info(id.as_str()));
-            account.queue.as_str() == queue && info.is_some_and(|info| info.is_email)
-        });
-        let mail = v1::Ticket {
-            priority: Priority::Normal.into(),
-            source: v1::TicketSource::Conversation.into(),
-            channel: TicketChannel::Email.into(),
-            account: mailbox.map(|(id, _)| id.to_string()).unwrap_or_default(),
-            queue: queue.to_owned(),
-            ..v1::Ticket::default()
-        };
-        Ok(policy.targets(&mail).first_reply_ms)
-    }
-
-    async fn offer_address(
-        &self,
-        conversation_id: &str,
-        address: &str,
-        is_first: bool,
-        sends_link: bool,
-        call: &proto_internal::raft::v1::ForwardCall,
-    ) -> Result<(), Refusal> {
-        Box::pin(self.take_offered_address(conversation_id, address, is_first, sends_link, call))
-            .await
-    }
-
-    fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {
-        notifications::put(writes, &notifications::of_mention(mention, self.context.now_ms()), "");
-    }
-
-    fn withdraw_mention(&self, writes: &mut Transaction, conversation_id: &str, user: &str) {
-        writes.delete::<Notification>(&notifications::mention_id(conversation_id, user));
-    }
-
-    async fn create(&self, new: &NewTicket) -> Result<String, Refusal> {
-        self.create_for_service(new).await
-    }
-
-    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
-        let Some((cell, found)) = self.find(id).await? else {
-            return Ok(None);
-        };
-        let exchange = found.value.exchange();
-        let ticket = found.value.ticket().clone();
-        let reply_id = part_id(&ticket.ticket_id, exchange.reply_sequence);
-        let reply = match exchange.reply_sequence {
-            0 => None,
-            _ => self.context.store.get::<EntryRecord>(cell, &reply_id).await?,
-        };
-        Ok(Some(TicketSummary {
-            customer_access: found.value.customer_access(),
-            customer: ticket.identity(),
-            is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
-            is_kept_for_reading: is_kept_for_reading(&ticket, &found.value.state(), exchange),
-            has_staff_reply: exchange.reply_sequence != 0,
-            refuses_automatic_mail: exchange.refuses_automatic_mail,
-            created_wall_ms: ticket.created_wall_ms,
-            resolved_wall_ms: ticket.resolved_wall_ms,
-            customer_name: ticket.customer_name,
-            language: ticket.language,
-            replied_by: reply.map(|reply| reply.value.entry().actor.clone()).unwrap_or_default(),
-            queue: ticket.queue,
-            site: ticket.site,
-            conversation_ids: ticket.conversation_ids,
-        }))
-    }
-
-    async fn add_replies(
-        &self,
-        page: &mut proto_api::v1::SupervisorServiceGetTranscriptResponse,
-    ) -> Result<(), Refusal> {
-        self.complete_transcript(page).await
-    }
-
-    async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal> {
-        let request = v1::UpdateTicketRequest {
-            request_id: request_id.to_owned(),
-            ticket_id: id.to_owned(),
-            comment: Some(v1::NewComment { text: text.to_owned(), ..v1::NewComment::default() }),
-            ..v1::UpdateTicketRequest::default()
-        };
-        self.context.api.call_as_system(&request).await.map(drop)
-    }
-
+impl Threads for Service {
     async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal> {
         match self.find(id).await? {
             Some(found) => {
@@ -522,12 +431,6 @@ impl Tickets for Service {
 
     async fn add_without_reopening(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
         self.add_once(id, Actor::customer(), entry_of(envelope, true)).await.map(drop)
-    }
-
-    async fn add_note(&self, id: &str, note: &Envelope) -> Result<(), Refusal> {
-        let mut content = entry_of(note, false);
-        content.entry_mut().public = false;
-        self.add_once(id, Actor::system(), content).await.map(drop)
     }
 
     async fn add_sent(

@@ -1,0 +1,128 @@
+//! Limits how often something happens in 24 hours: the mails that visitors cause, so that the widget
+//! is no spam relay, and the procedures that staff run.
+//!
+//! The counts are in the first cell, so they hold across the cluster. They have only keyed hashes,
+//! and expire after a day. An erasure leaves them, because it must not reset a limit.
+
+use std::net::IpAddr;
+
+use kit::{DAY_MS, MINUTE_MS, ServiceContext, Transaction, hex, principal, retry_on_conflict};
+use ports::requests::errors::{RefusalExt as _, no_routing_config, refusal};
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+
+const PURPOSE: &str = "daily limits";
+/// For how long the repetition of a call is a retry, which does not count again.
+const RETRY_WINDOW_MS: u64 = 10 * MINUTE_MS;
+
+/// The number of uses that one subject has in 24 hours.
+#[derive(Debug, Clone, Copy)]
+pub struct Limit {
+    /// What is counted, in the plural.
+    pub name: &'static str,
+    /// The number of uses.
+    pub per_day: usize,
+}
+
+/// The confirmation links that one address receives.
+pub const LINKS_PER_RECIPIENT: Limit = Limit { name: "links to an address", per_day: 1 };
+/// The confirmation links that one network asks for.
+pub const LINKS_PER_CLIENT: Limit = Limit { name: "confirmation links", per_day: 10 };
+/// The transcripts that one customer asks for.
+pub const TRANSCRIPTS_PER_CUSTOMER: Limit = Limit { name: "transcripts", per_day: 10 };
+/// The transcripts that one network asks for. Several customers can share it.
+pub const TRANSCRIPTS_PER_CLIENT: Limit =
+    Limit { name: "transcripts for one network", per_day: 50 };
+
+/// The uses of the last day that count toward one limit.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct DailyQuota {
+    /// A keyed hash of the limit, and of the subject that it applies to.
+    #[prost(string, tag = "1")]
+    id: String,
+    /// The uses, oldest first.
+    #[prost(message, repeated, tag = "2")]
+    uses: Vec<CountedUse>,
+}
+
+kit::entity!(|quota| DailyQuota {
+    kind: "daily_quota",
+    id: quota.id.clone(),
+    expires_at_ms: quota.uses.last().map_or(0, |counted| counted.wall_ms) + DAY_MS,
+});
+
+/// A use that counts toward a limit.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct CountedUse {
+    /// A keyed hash of the call that asked for it.
+    #[prost(string, tag = "1")]
+    call_hash: String,
+    /// When it was asked for, in Unix milliseconds.
+    #[prost(uint64, tag = "2")]
+    wall_ms: u64,
+}
+
+/// Returns the client's IPv4 address, or the /64 network of its IPv6 address.
+pub fn client_of(call: &ForwardCall) -> String {
+    match call.client_address.parse::<IpAddr>().map(|address| address.to_canonical()) {
+        Ok(IpAddr::V6(address)) => hex(&address.octets()[..8]),
+        Ok(address) => address.to_string(),
+        Err(_) => String::new(),
+    }
+}
+
+/// Returns an address without its `+` suffix and the dots before the `@`, which many providers
+/// ignore.
+pub fn recipient_of(address: &str) -> String {
+    let (local, domain) = address.split_once('@').unwrap_or((address, ""));
+    let base = local.split_once('+').map_or(local, |(base, _)| base);
+    format!("{}@{domain}", base.replace('.', ""))
+}
+
+fn keyed_hash(context: &ServiceContext, parts: &[&[u8]]) -> String {
+    hex(&context.keyring.lasting_hash(PURPOSE, &parts.join(&0_u8))[..12])
+}
+
+/// Counts a call toward a subject's limit.
+///
+/// # Errors
+/// Returns `RATE_LIMITED` with the time until the limit has room, or a failure to reach the cell.
+pub async fn count_daily(
+    context: &ServiceContext,
+    limit: Limit,
+    subject: &str,
+    call: &ForwardCall,
+) -> Result<(), Refusal> {
+    let store = &context.store;
+    let cell = context.cluster.first_cell().ok_or_else(no_routing_config)?;
+    let caller = principal(call)?;
+    let id = keyed_hash(context, &[limit.name.as_bytes(), subject.as_bytes()]);
+    let call_hash = keyed_hash(
+        context,
+        &[caller.account.as_bytes(), caller.name.as_bytes(), &call.payload[..]],
+    );
+    retry_on_conflict!({
+        let read = store.get::<DailyQuota>(cell, &id).await?;
+        let now_ms = context.now_ms();
+        let mut uses = read.as_ref().map(|read| read.value.uses.clone()).unwrap_or_default();
+        uses.retain(|counted| now_ms < counted.wall_ms + DAY_MS);
+        let is_retry = uses.iter().any(|counted| {
+            counted.call_hash == call_hash && now_ms < counted.wall_ms + RETRY_WINDOW_MS
+        });
+        if is_retry {
+            return Ok(());
+        }
+        if let Some(oldest) = uses.first().filter(|_| uses.len() >= limit.per_day) {
+            let Limit { name, per_day } = limit;
+            let message = format!("too many {name} (limit {per_day} a day); try again later");
+            let wait_ms = oldest.wall_ms + DAY_MS - now_ms;
+            return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
+        }
+        uses.push(CountedUse { call_hash: call_hash.clone(), wall_ms: now_ms });
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &DailyQuota { id: id.clone(), uses });
+        if store.commit(cell, writes).await?.is_some() {
+            return Ok(());
+        }
+    })
+}
