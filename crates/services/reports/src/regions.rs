@@ -5,7 +5,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `model` | Validation, the patience estimate, and the times that follow from it. |
-//! | `profiles` | The RPCs for profiles and cards, and the link for other services. |
+//! | `profiles` | The RPCs for profiles and cards, and what other services ask. |
 //! | `patience` | Refreshes the estimates, on request and every hour. |
 //! | `holding` | Posts the holding message to customers who wait. |
 //!
@@ -17,24 +17,30 @@ mod model;
 #[cfg(test)]
 mod model_test;
 mod patience;
-mod profiles;
+pub(crate) mod profiles;
 #[cfg(test)]
 mod service_test;
 
 use std::sync::Arc;
 
-use kit::{Regions, Registry, ServiceContext};
+use kit::{Registry, ServiceContext};
+
+use crate::Reporting;
 
 kit::include_messages!("antiphon.regions", stored);
 
-/// The service's state on one node.
-struct Service {
+/// The service's state on one node. It describes the customer regions from the local replica.
+pub struct Service {
     context: ServiceContext,
+    reporting: Arc<Reporting>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [history]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    reporting: Arc<Reporting>,
+) -> Arc<Service> {
     context.names_sites::<stored::Profile>(
         |profile, rename| rename.apply([&mut profile.region]),
         |_, site| Some(format!("the customer region {site} has a profile: delete it")),
@@ -46,13 +52,12 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         // They are history, and are shown only for a site or a profile that exists.
         |_, _| None,
     );
-    let service = Arc::new(Service { context: context.clone() });
-    let link: Arc<dyn Regions> = service.clone();
-    context.links.regions.set(&link);
+    let service = Arc::new(Service { context: context.clone(), reporting });
     let holding = Arc::new(holding::Holding(service.clone()));
     registry.workers.push(holding.clone());
     registry.jobs.push(holding);
     let refresh = Arc::new(patience::Refresh(service.clone()));
     registry.jobs.push(refresh);
-    registry.serve(&v1::SCHEMA, &[profiles::declare, patience::declare], service);
+    registry.serve(&v1::SCHEMA, &[profiles::declare, patience::declare], service.clone());
+    service
 }

@@ -14,7 +14,7 @@
 //! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
 //! | `export_tables` | The history as tables of the scheduled data export. |
 //! | `subscriptions` | Delivery by email. |
-//! | `history` | The link through which other services read the history. |
+//! | `history`, `rows` | How other services read the history. |
 //! | `personal_data` | Erasing the topics that a customer chose. |
 //! | `sample_company`, `sample_traffic`, `sample` | A company for demonstrations, and its generated history. |
 //!
@@ -45,6 +45,7 @@ mod recorder;
 #[cfg(test)]
 mod recorder_test;
 mod reports;
+pub(crate) mod rows;
 pub mod sample;
 mod scan;
 #[cfg(test)]
@@ -54,7 +55,10 @@ mod waits_test;
 
 use std::sync::Arc;
 
-use kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+use channels::Channels;
+use kit::{LateBound, PersonalData, Registry, ServiceContext, StaffDirectory};
+
+use crate::{Deps, SampleSurveys};
 
 pub use export::{format_value, warnings};
 pub use scan::cells::Placement;
@@ -64,51 +68,45 @@ kit::include_messages!("antiphon.reporting", stored);
 /// The longest period of a report, which bounds the work of a scan. The period may be of any age.
 const PERIOD_DAYS_MAX: u64 = 3_660;
 
-/// The service's state on one node.
+/// The service's state on one node, and the handle through which other services read the history.
 #[derive(Clone)]
-struct Reporting {
+pub struct Reporting {
+    /// The surveys behind the ratings of the sample history, which the `contact` crate binds.
+    pub sample_surveys: LateBound<dyn SampleSurveys>,
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
+    channels: Arc<Channels>,
     jobs: Arc<scan::jobs::Jobs>,
     /// Locked while sample history is being created.
     sampling: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Adds the service to a node.
-pub fn register(
+pub(crate) fn register(
     context: &ServiceContext,
     registry: &mut Registry,
-    staff: Arc<dyn StaffDirectory>,
-    placement: Arc<dyn Placement>,
-) {
+    deps: Deps,
+) -> Arc<Reporting> {
     context.names_sites(export::subscriptions::rename_site, |report, _| {
         let name = &report.name;
         Some(format!("the report subscription {name} is limited to the site: change or delete it"))
     });
-    install(context, registry, staff, placement);
-}
 
-/// Adds the service to a node, and returns it.
-fn install(
-    context: &ServiceContext,
-    registry: &mut Registry,
-    staff: Arc<dyn StaffDirectory>,
-    placement: Arc<dyn Placement>,
-) -> Arc<Reporting> {
-    kit::use_links!(registry, context.links, [channels]);
+    let Deps { staff, placement, channels } = deps;
     let service = Arc::new(Reporting {
+        sample_surveys: LateBound::default(),
         sampling: Arc::default(),
         context: context.clone(),
         staff,
         placement,
+        channels,
         jobs: Arc::new(scan::jobs::Jobs::new(context)),
     });
-    context.links.history.set(&(service.clone() as _));
     context.peers.serve(scan::cells::METHOD, &(service.clone() as _));
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
-    context.links.export_tables.lock().extend(export::tables::TABLES);
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.extensions.export_tables.lock().extend(export::tables::TABLES);
     context.repeats_endings(export::subscriptions::REMOVED_RECIPIENT, &service);
     registry.workers.push(service.clone());
     let sender = export::subscriptions::Sender(service.clone());

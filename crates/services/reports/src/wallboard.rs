@@ -1,7 +1,7 @@
 //! The wallboard: key figures, their trends and threshold alerts.
 //!
 //! What is waiting now comes from the engine. Every figure about a period is a measure of the
-//! reports, read through the `History` link, so the two always agree. In each cell, a worker starts a
+//! reports, read from [`Reporting`], so the two always agree. In each cell, a worker starts a
 //! timer that samples the figures while there is activity. Samples contain no personal data and are
 //! stored in the control group, so every node has the whole trend, whichever site fails.
 //!
@@ -30,13 +30,21 @@ use std::sync::Arc;
 
 use kit::{Registry, ServiceContext};
 
+use crate::Reporting;
+
 kit::include_messages!("antiphon.wallboard", stored);
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [history]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    reporting: Arc<Reporting>,
+) {
     registry.workers.push(Arc::new(sampler::SamplingScheduler));
-    registry.jobs.push(Arc::new(sampler::Sampler(context.clone())));
-    let service = handlers::Service::new(context.clone());
+    registry.jobs.push(Arc::new(sampler::Sampler {
+        context: context.clone(),
+        reporting: reporting.clone(),
+    }));
+    let service = handlers::Service::new(context.clone(), reporting);
     registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use kit::require;
 use kit::wording::locales;
-use kit::{RegionWaits, require};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::Refusal;
 
+use crate::RegionWaits;
 use crate::regions::v1::{PatienceEstimate, RegionProfile, RegionTimes};
 
 /// The fewest abandonments that give an estimate. Its relative standard error is then 18%.

@@ -1,8 +1,8 @@
 //! Tests of the estimate, the derived times and validation.
 
-use kit::RegionWaits;
 use proto_api::rpc::Rpc as _;
 
+use crate::RegionWaits;
 use crate::regions::model::{estimate, holding_message, holiday, times, validated};
 use crate::regions::v1::{
     HoldingMessage, RegionHoliday, RegionProfile, RegionTimes, SetRegionProfileRequest,

@@ -36,10 +36,9 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 /// Returns new estimates. While a site is missing, a region without enough data keeps its old one.
 async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
-    let history = service.context.links.history.get()?;
     let now_ms = service.context.now_ms();
     let window = now_ms.saturating_sub(WINDOW_MS)..now_ms;
-    let waits = history.waits(window).await?;
+    let waits = service.reporting.waits(window).await?;
     let mut regions = model::estimate(&waits.rows);
     let kept = old.filter(|_| !waits.missing_sites.is_empty());
     for old in kept.iter().flat_map(|estimates| &estimates.regions) {

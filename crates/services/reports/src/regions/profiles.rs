@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kit::{
-    CONTROL_GROUP, Entity as _, Order, RegionFacts, Regions, Scan, Stored, Transaction, allows,
-};
+use kit::{CONTROL_GROUP, Entity as _, Order, Scan, Stored, Transaction, allows};
 use ports::requests::errors::not_found;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -158,8 +156,24 @@ fn card(
     Ok(v1::GetRegionCardResponse { card })
 }
 
-impl Regions for Service {
-    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
+/// What the company knows about the customers of one region.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct RegionFacts {
+    /// The customer region: the site of a channel account.
+    pub region: String,
+    /// The IANA time zone of its customers.
+    pub time_zone: String,
+    /// Its holidays, as pairs of a local date such as `2027-02-06` and a name.
+    pub holidays: Vec<(String, String)>,
+    /// The estimated mean patience in seconds, if enough customers have abandoned.
+    pub patience_s: Option<f64>,
+    /// The time within which its customers should be answered, in seconds, if it has a target.
+    pub answer_within_s: Option<f64>,
+}
+
+impl Service {
+    /// Returns the regions that have a profile or an estimate.
+    pub fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
         let local = self.context.store.local_control();
         let config = self.context.routing_config()?;
         let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
@@ -181,7 +195,8 @@ impl Regions for Service {
         Ok(regions.into_iter().map(facts).collect())
     }
 
-    fn offers_callback(&self, account: &str, waited_ms: u64) -> bool {
+    /// Returns true if the region of this account offers a callback after a wait of `waited_ms`.
+    pub fn offers_callback(&self, account: &str, waited_ms: u64) -> bool {
         // A corrupt record must not break the widget. `ListRegions` reports it.
         let Ok(Some((profile, times))) = self.of_account(account) else {
             return false;

@@ -1,24 +1,27 @@
-//! Tests of `RegionService`, with a fake engine and fake history.
+//! Tests of `RegionService`, with a fake engine and the real history.
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::HistoryRows;
+use channels::testing::Neighbors;
+use kit::CELL_WAIT;
+use kit::testing::FixedStaff;
 use parking_lot::Mutex;
 use ports::requests::errors::outcome_unknown;
 use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ConversationState, ErrorReason, Principal, Role};
-use service_testkit::{
-    MemoryHistory, SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide, root_as,
-};
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, root_as};
 
-use crate::regions::model_test::{profile, waits};
+use crate::Regions;
+use crate::regions::model_test::profile;
 use crate::regions::patience::REFRESH_INTERVAL_MS;
 use crate::regions::stored::HoldingCheck;
 use crate::regions::v1::{self, RegionProfile};
+use crate::testing::start_reporting;
 
 const ACCOUNT: &str = "web-cn";
 
@@ -46,23 +49,42 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
 struct Fixture {
     node: TestNode,
     world: Arc<World>,
-    history: Arc<MemoryHistory>,
+    regions: Arc<Regions>,
 }
 
 deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts the service with a history in which the region `sha` has a patience of 400 s.
-    fn start() -> Self {
+    async fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         let world = Arc::<World>::default();
-        let history = Arc::<MemoryHistory>::default();
-        history.waits.lock().rows = vec![waits("sha", 30, 12_000)];
-        provide!(node, history, [history]);
-        crate::regions::register(&node.context, &mut node.registry);
+        let channels = Neighbors::start(&node.context, &mut node.registry, &node.memory).channels;
+        let staff = Arc::new(FixedStaff(&[]));
+        let reporting = start_reporting(&node.context, &mut node.registry, staff, channels);
+        let regions = crate::regions::register(&node.context, &mut node.registry, reporting);
         node.serve_engine(&[engine], world.clone());
         node.start_runner();
-        Self { node, world, history }
+
+        let fixture = Self { node, world, regions };
+        fixture.abandon(0..30, 400).await;
+        fixture
+    }
+
+    /// Records that the customers of these conversations in `sha` have each left after `wait_s`.
+    async fn abandon(&self, numbers: Range<u32>, wait_s: u64) {
+        let facts = format!(
+            "segment=1 origin=opened last=true outcome=abandoned queue=city-zh region=sha channel=app \
+             thresholdMs=20000 definition=4 waitMs={} startedWallMs={}",
+            wait_s * 1_000,
+            self.context.now_ms()
+        );
+        let facts =
+            Vec::from_iter(facts.split_whitespace().filter_map(|fact| fact.split_once('=')));
+        for number in numbers {
+            self.append_event(2, "segment.updated", &format!("c2-{}", number + 1), &facts);
+        }
+        self.pass(1_000).await;
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
@@ -123,14 +145,14 @@ impl Fixture {
     }
 
     fn target_s(&self) -> Option<f64> {
-        let regions = self.context.links.regions.get().unwrap().list().unwrap();
+        let regions = self.regions.list().unwrap();
         regions.first()?.answer_within_s
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn holding_message_is_posted_once_after_the_wait_that_follows_a_bot() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     fixture.create("sha", true).await.unwrap();
     fixture.open().await;
     assert!(fixture.wait(42_000, ConversationState::Bot, 0).await.is_empty());
@@ -143,7 +165,7 @@ async fn holding_message_is_posted_once_after_the_wait_that_follows_a_bot() {
 
 #[tokio::test(start_paused = true)]
 async fn answered_customer_gets_no_holding_message() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     fixture.create("sha", true).await.unwrap();
     fixture.open().await;
     assert!(fixture.has_check().await);
@@ -154,43 +176,45 @@ async fn answered_customer_gets_no_holding_message() {
 #[tokio::test(start_paused = true)]
 async fn customers_notice_nothing_until_the_profile_enables_it() {
     for is_enabled in [false, true] {
-        let fixture = Fixture::start();
+        let fixture = Fixture::start().await;
         fixture.create("sha", is_enabled).await.unwrap();
         fixture.open().await;
         assert_eq!(fixture.has_check().await, is_enabled);
-        let link = fixture.context.links.regions.get().unwrap();
-        assert_eq!(link.offers_callback(ACCOUNT, 115_000), is_enabled);
-        assert!(!link.offers_callback(ACCOUNT, 114_999));
-        assert!(!link.offers_callback("web-de", 115_000));
+        let regions = &fixture.regions;
+        assert_eq!(regions.offers_callback(ACCOUNT, 115_000), is_enabled);
+        assert!(!regions.offers_callback(ACCOUNT, 114_999));
+        assert!(!regions.offers_callback("web-de", 115_000));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn estimate_is_refreshed_hourly_and_survives_a_missing_site() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     assert_eq!(fixture.target_s(), None);
     let request = v1::EstimatePatienceRequest::default();
     fixture.call(request).await.unwrap();
     assert_eq!(fixture.target_s(), Some(21.0));
-    fixture.history.waits.lock().rows = vec![waits("sha", 30, 24_000)];
+    fixture.abandon(30..60, 1_200).await;
     fixture.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(fixture.target_s(), Some(21.0), "no profile exists");
-    fixture.history.waits.lock().rows = vec![waits("sha", 30, 12_000)];
+
     fixture.create("sha", false).await.unwrap();
-    fixture.history.waits.lock().rows = vec![waits("sha", 30, 24_000)];
-    fixture.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(fixture.target_s(), Some(41.0));
-    *fixture.history.waits.lock() =
-        HistoryRows { missing_sites: vec!["sha".to_owned()], ..HistoryRows::default() };
+    fixture.abandon(60..120, 2_400).await;
     fixture.pass(REFRESH_INTERVAL_MS).await;
+    assert_eq!(fixture.target_s(), Some(82.0));
+
+    fixture.memory.groups[2].set_quorum(false);
+    fixture.pass(REFRESH_INTERVAL_MS).await;
+    tokio::time::sleep(CELL_WAIT).await;
     let listed = fixture.call(v1::ListRegionsRequest {}).await.unwrap();
     assert_eq!(listed.missing_sites, ["sha"]);
-    assert_eq!(fixture.target_s(), Some(41.0));
+    assert_eq!(fixture.target_s(), Some(82.0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn profile_needs_a_site_and_the_current_revision() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     assert_eq!(fixture.create("mars", false).await, Err(ErrorReason::NotFound));
     fixture.create("sha", false).await.unwrap();
     assert_eq!(fixture.create("sha", true).await, Err(ErrorReason::Conflict));
@@ -198,7 +222,7 @@ async fn profile_needs_a_site_and_the_current_revision() {
 
 #[tokio::test(start_paused = true)]
 async fn card_exists_while_the_region_has_a_profile() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     let account = ACCOUNT.to_owned();
     let read = v1::GetRegionCardRequest { account };
     fixture.create("sha", false).await.unwrap();
@@ -211,7 +235,7 @@ async fn card_exists_while_the_region_has_a_profile() {
 
 #[tokio::test(start_paused = true)]
 async fn caller_who_is_limited_to_a_site_lists_only_its_region() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     let sites = vec!["fra".to_owned()];
     let listed = fixture.call_limited(v1::ListRegionsRequest {}, sites).await;
     let regions = listed.unwrap().regions.into_iter().map(|region| region.region);

@@ -1,12 +1,10 @@
-//! The link through which other services read the history.
+//! How other services read the history. They do so with an admin's rights, and decide themselves what
+//! their caller may see.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
-use kit::{
-    DAY_MS, Dimension, History, HistoryRows, MINUTE_MS, MeasureQuery, MeasureRow, QueueDemand,
-    RegionWaits, StatusPeriod,
-};
+use kit::{DAY_MS, MINUTE_MS};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::Refusal;
 
@@ -20,6 +18,9 @@ use crate::reporting::scan::jobs::with_attempt_timeout;
 use crate::reporting::stored::{CellScan, NameFilter, Output};
 use crate::reporting::v1::ReportGapCause;
 use crate::reporting::v1::ReportGrouping::{self, Agent, Channel, Queue, Region, Site, Team};
+use crate::{
+    Dimension, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionWaits, StatusPeriod,
+};
 
 const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
 /// The longest period that another service may ask for.
@@ -123,9 +124,10 @@ impl CellResults {
     }
 }
 
-#[async_trait::async_trait]
-impl History for Reporting {
-    async fn demand(
+impl Reporting {
+    /// Returns one queue's demand, oldest first. Half hours without conversations are omitted. The
+    /// range may be up to 400 days long.
+    pub async fn demand(
         &self,
         queue: &str,
         wall_ms: Range<u64>,
@@ -159,7 +161,8 @@ impl History for Reporting {
         }))
     }
 
-    async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
+    /// Returns the waits by customer region and queue.
+    pub async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
         let scan = CellScan {
             measures: vec![SEGMENT_MEASURE.to_owned()],
             // A customer's patience also runs out while the queue is closed.
@@ -179,7 +182,10 @@ impl History for Reporting {
         }))
     }
 
-    async fn measures(&self, query: &MeasureQuery) -> Result<HistoryRows<MeasureRow>, Refusal> {
+    /// Returns the figures that a report shows for the same query, ordered by interval and group,
+    /// except for percentiles and the backlog. Rows without data are omitted. A site whose history has
+    /// a gap in the period counts as missing.
+    pub async fn measures(&self, query: &MeasureQuery) -> Result<HistoryRows<MeasureRow>, Refusal> {
         let scan = scan_of(query)?;
         let mut found = self.gather(&scan).await?;
         found.require_complete(&query.wall_ms);
@@ -194,7 +200,12 @@ impl History for Reporting {
         Ok(found.with(rows))
     }
 
-    async fn overdue(&self, group_by: &[Dimension]) -> Result<HistoryRows<MeasureRow>, Refusal> {
+    /// Returns `overdue` and `waiting_messages` for what is waiting now, of any age, ordered by group.
+    /// The rows have no other measure and no interval. The cost depends only on what is waiting.
+    pub async fn overdue(
+        &self,
+        group_by: &[Dimension],
+    ) -> Result<HistoryRows<MeasureRow>, Refusal> {
         let scan = CellScan {
             group_by: group_by.iter().copied().map(grouping).collect(),
             only_waiting: true,
@@ -213,7 +224,9 @@ impl History for Reporting {
         }))
     }
 
-    async fn statuses(
+    /// Returns the status periods of one agent or of all, sorted by agent and time. An agent is
+    /// signed out between their periods. The range may be up to 35 days long.
+    pub async fn statuses(
         &self,
         agent: Option<&str>,
         wall_ms: Range<u64>,

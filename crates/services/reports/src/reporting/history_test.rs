@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::testing::{FixedStaff, MemoryChannels};
-use kit::{
-    DAY_MS, Dimension, Event, HOUR_MS, History as _, MeasureQuery, ReplyWait, TicketClock,
-    WaitState,
-};
-use service_testkit::{SAMPLE_ROUTING, TestNode, provide};
+use channels::testing::Neighbors;
+use kit::testing::FixedStaff;
+use kit::{DAY_MS, Event, HOUR_MS};
+use service_testkit::{SAMPLE_ROUTING, TestNode};
+use ticket_clock::{ReplyWait, TicketClock, WaitState};
 
 use crate::reporting::Reporting;
+use crate::{Deps, Dimension, MeasureQuery};
 
 const START_MS: u64 = 20_808 * DAY_MS + 12 * HOUR_MS;
 const PERIOD: Range<u64> = START_MS..START_MS + HOUR_MS;
@@ -84,10 +84,10 @@ fn mail(id: &str, queue: &str, since_wall_ms: u64, state: WaitState) -> Event {
 async fn recorded() -> (Arc<Reporting>, TestNode) {
     let mut node = TestNode::with_routing(SAMPLE_ROUTING);
     node.clock.set_ms(START_MS + 600_000);
-    provide!(node, Arc::<MemoryChannels>::default(), [channels]);
+    let channels = Neighbors::start(&node.context, &mut node.registry, &node.memory).channels;
     let staff = Arc::new(FixedStaff(&[]));
-    let service =
-        crate::reporting::install(&node.context, &mut node.registry, staff, Arc::new(OneSite));
+    let deps = Deps { staff, placement: Arc::new(OneSite), channels };
+    let service = crate::reporting::register(&node.context, &mut node.registry, deps);
     node.start_runner();
     for (id, started_s, at_s, facts) in EVENTS {
         let started_ms = START_MS + started_s * 1_000;

@@ -10,12 +10,13 @@ mod tickets;
 mod waits;
 
 use kit::{
-    BusinessTime, DAY_MS, Entity as _, Event, FeedEvent, FeedGap, Snapshot, TicketClock,
-    Transaction, Worker, account_config, agent_profile, is_built_in, queue_hours,
+    BusinessTime, DAY_MS, Entity as _, Event, FeedEvent, FeedGap, Snapshot, Transaction, Worker,
+    account_config, agent_profile, is_built_in, queue_hours,
 };
 use ports::requests::errors::internal;
 use proto_api::v1::Refusal;
 use records::limits::TXN_BYTES_MAX;
+use ticket_clock::TicketClock;
 use types::ids::ChannelId;
 use types::routing_config::{ChannelConfig, RoutingConfig};
 

@@ -1,7 +1,8 @@
 //! Tests that the feed's events give each queue, agent and ticket its own figures.
 
-use kit::{DAY_MS, HOUR_MS, MINUTE_MS, TicketClock};
+use kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 use ports::RecordReplica as _;
+use ticket_clock::TicketClock;
 
 use crate::reporting::service_test::Fixture;
 use crate::reporting::v1::{ReportGrouping as By, ReportQuery};

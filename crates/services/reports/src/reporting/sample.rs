@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kit::{DAY_MS, Entity, MINUTE_MS, Order, SampleRating, Scan, Transaction};
+use kit::{DAY_MS, Entity, MINUTE_MS, Order, Scan, Transaction};
 use platform::Random;
 use ports::requests::errors::{no_routing_config, refusal};
 use ports::requests::validate;
@@ -25,6 +25,32 @@ use crate::reporting::sample::traffic::{steps, traffic};
 use crate::reporting::stored::{FactBlock, Presence, StatusDay};
 use crate::reporting::v1::ReportGrouping;
 use crate::reporting::{Reporting, v1};
+
+/// A rating in the sample history.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SampleRating {
+    /// The channel account.
+    pub account: String,
+    /// The queue.
+    pub queue: String,
+    /// The site that received the request.
+    pub site: String,
+    /// The agent's ID.
+    pub agent: String,
+    /// When the rated segment started.
+    pub started_wall_ms: u64,
+    /// When it ended.
+    pub ended_wall_ms: u64,
+    /// The overall score, from 1 to 5.
+    pub score: u32,
+}
+
+/// Stores the surveys that the ratings of the sample history come from.
+#[async_trait::async_trait]
+pub trait SampleSurveys: Send + Sync {
+    /// Replaces a cell's sample surveys with one for each rating.
+    async fn replace(&self, cell: u32, ratings: Vec<SampleRating>) -> Result<(), Refusal>;
+}
 
 const DEFAULT_DAYS: u32 = 35;
 
@@ -66,10 +92,7 @@ async fn replace_surveys(
     cell: u32,
     ratings: Vec<SampleRating>,
 ) -> Result<(), Refusal> {
-    match service.context.links.sample_surveys.get()? {
-        Some(surveys) => surveys.replace(cell, ratings).await,
-        None => Ok(()),
-    }
+    service.sample_surveys.get()?.replace(cell, ratings).await
 }
 
 /// Creates the history in a task that outlives the call, because a slow machine needs longer than a

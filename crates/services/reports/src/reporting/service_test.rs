@@ -1,25 +1,27 @@
-//! Tests of `ReportService` and of the `History` link, with events in place of the engine.
+//! Tests of `ReportService` and of what other services read, with events in place of the engine.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::testing::{self, FixedStaff, MemoryChannels};
-use kit::{
-    ChannelInfo, DAY_MS, Elapsed, Entity as _, HOUR_MS, MINUTE_MS, ReplyWait, TicketClock,
-    WaitState,
-};
+use channels::ChannelInfo;
+use channels::testing::Neighbors;
+use kit::testing::{self, FixedStaff};
+use kit::{DAY_MS, Entity as _, HOUR_MS, MINUTE_MS};
 use platform::WallClock as _;
 use ports::RecordReplica as _;
 use prost::Message as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
+use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};
 
 use crate::reporting::facts::{Entry, Names, Series, pack_all};
 use crate::reporting::stored::{CellRows, CellScan, Fact, FactBlock, Subscription};
 use crate::reporting::v1::{
     self, ReportGrouping as By, ReportInterval, ReportQuery, RunReportResponse,
 };
+use crate::testing::TwoSites;
+use crate::{Deps, SampleRating, SampleSurveys};
 
 /// Monday, 2026-12-21 at 12:00 UTC.
 const NOW_MS: u64 = 20_808 * DAY_MS + 12 * HOUR_MS;
@@ -28,22 +30,20 @@ const ANSWERED: &str = "queue=travel-en region=fra channel=web thresholdMs=20000
 const ABANDONED: &str =
     "queue=city-zh region=sha channel=app thresholdMs=20000 definition=4 outcome=abandoned";
 
-struct TwoSites;
+/// Stands for the surveys, which are a service above this one.
+struct NoSurveys;
 
-impl crate::reporting::Placement for TwoSites {
-    fn hosts(&self, _: u32) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn home_site(&self, cell: u32) -> Option<String> {
-        Some(if cell == 1 { "fra" } else { "sha" }.to_owned())
+#[async_trait::async_trait]
+impl SampleSurveys for NoSurveys {
+    async fn replace(&self, _: u32, _: Vec<SampleRating>) -> Result<(), Refusal> {
+        Ok(())
     }
 }
 
 pub(crate) struct Fixture {
     node: TestNode,
     service: Arc<crate::reporting::Reporting>,
-    channels: Arc<MemoryChannels>,
+    lower: Neighbors,
     caller: Principal,
 }
 
@@ -60,16 +60,18 @@ impl Fixture {
         let mut node = TestNode::new(platform::memory::env(1), config);
         node.clock.set_ms(NOW_MS);
         node.set_routing(SAMPLE_ROUTING);
-        let channels = Arc::<MemoryChannels>::default();
+        let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory);
         let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
-        channels.accounts.lock().insert("mail-de".to_owned(), mailbox);
-        provide!(node, channels, [channels]);
+        lower.add_account("mail-de", mailbox);
         let staff = Arc::new(FixedStaff(&[("sue", Role::Supervisor)]));
         let caller = staff.principal("sue");
-        let service =
-            crate::reporting::install(&node.context, &mut node.registry, staff, Arc::new(TwoSites));
+        let deps = Deps { staff, placement: Arc::new(TwoSites), channels: lower.channels.clone() };
+        let service = crate::reporting::register(&node.context, &mut node.registry, deps);
+        let surveys = Arc::new(NoSurveys);
+        service.sample_surveys.set(&(surveys.clone() as _));
+        node.keep_alive(surveys);
         node.start_runner();
-        Self { node, service, channels, caller }
+        Self { node, service, lower, caller }
     }
 
     /// Returns a fixture with five conversations and a ticket from an hour ago, in two cells.
@@ -230,7 +232,7 @@ async fn asynchronous_work_affects_no_wait_and_mail_no_handle_time() {
     {
         assert_eq!(fixture.total(measure).await, Some(value), "{measure}");
     }
-    let history = fixture.context.links.history.get().unwrap();
+    let history = &fixture.service;
     let demand = history.demand("travel-en", NOW_MS - DAY_MS..NOW_MS).await.unwrap().rows;
     assert_eq!((demand[0].offered, demand[0].handle_ms), (2, 400_000));
 }
@@ -248,7 +250,7 @@ async fn left_message_misses_the_service_level_and_keeps_its_wait_for_days() {
     let values = fixture.report(ReportQuery::default()).await.total.unwrap().values;
     let ids = ["offered", "left_messages", "handled", "answered", "abandoned", "service_level"];
     assert_eq!(ids.map(|id| values[id]), [1.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
-    let history = fixture.context.links.history.get().unwrap();
+    let history = &fixture.service;
     let waits = history.waits(NOW_MS - DAY_MS..NOW_MS + DAY_MS).await.unwrap().rows;
     assert_eq!((waits[0].abandoned, waits[0].wait_ms), (1, 5_000));
 }
@@ -452,7 +454,7 @@ impl kit::ConversationPrivacy for OnePrivateTicket {
 async fn drill_down_omits_a_conversation_whose_ticket_has_become_private() {
     let mut fixture = Fixture::with_history().await;
     let tickets: Arc<dyn kit::ConversationPrivacy> = Arc::new(OnePrivateTicket);
-    fixture.context.links.conversation_privacy.set(&tickets);
+    fixture.context.privacy.set(&tickets);
     fixture.edit_routing(|routing| {
         let mut queues = routing.queues.iter_mut();
         let (_, other) = queues.find(|(name, _)| name.as_str() == "city-zh").unwrap();
@@ -528,7 +530,7 @@ async fn link_returns_demand_waits_totals_and_statuses() {
     fixture.pass(3 * DAY_MS).await;
     fixture.emit(2, "agent.status_changed", "grace-miller", "status=not_ready");
     fixture.pass(MINUTE_MS).await;
-    let history = fixture.context.links.history.get().unwrap();
+    let history = &fixture.service;
     let now_ms = fixture.clock.now_ms();
     let all = || now_ms - 400 * DAY_MS..now_ms;
     let demand = history.demand("travel-en", all()).await.unwrap().rows;
@@ -620,7 +622,7 @@ async fn restored_subscription_loses_the_recipients_that_were_removed_since() {
 
     // This is the subscription as a backup has it.
     fixture.call(subscribe(|_| ())).await.unwrap();
-    let repeater = fixture.context.links.repeaters.lock()[endings[0].kind.as_str()].upgrade();
+    let repeater = fixture.context.extensions.repeaters.lock()[endings[0].kind.as_str()].upgrade();
     repeater.unwrap().repeat(&endings).await.unwrap();
     let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await.unwrap();
     assert_eq!(listed.subscriptions[0].recipients, ["bob@example.com"]);
@@ -641,9 +643,9 @@ async fn subscription_queues_each_period_once_within_its_owners_limits() {
     assert_ne!(list(&fixture).await.unwrap().last_error, "");
     fixture.memory.groups[1].set_quorum(true);
     fixture.pass(10 * MINUTE_MS).await;
-    let sent = fixture.memory.outbox();
+    let sent = fixture.lower.outbox();
     assert_eq!(sent.len(), 2);
-    assert_eq!(sent[0].subject, "Daily: 2026-12-21 to 2026-12-21 (Europe/Berlin)");
+    assert_eq!(sent[0].mail.subject, "Daily: 2026-12-21 to 2026-12-21 (Europe/Berlin)");
     let text = &sent[0].text;
     let start = "Daily\n2026-12-21 to 2026-12-21 (Europe/Berlin)\n\nConversations ";
     assert!(text.contains("\nOffered 2 (previously 0)\n"), "{text}");
@@ -695,7 +697,7 @@ async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
     store.commit(group, writes).await.unwrap();
     fixture.pass(18 * HOUR_MS).await;
     assert!(read().await.last_error.contains("tom is disabled"));
-    assert!(fixture.memory.outbox().is_empty());
+    assert!(fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -706,7 +708,7 @@ async fn subscription_pauses_after_a_reset_of_its_editors_password() {
     fixture.pass(18 * HOUR_MS).await;
     let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await.unwrap();
     assert!(listed.subscriptions[0].last_error.contains("password of sue was reset"));
-    assert!(fixture.memory.outbox().is_empty());
+    assert!(fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -722,7 +724,7 @@ async fn subscription_stops_without_its_editor_although_its_owner_stays() {
 
     fixture.pass(18 * HOUR_MS).await;
     assert!(read().await.last_error.contains("lost access to this report"));
-    assert!(fixture.memory.outbox().is_empty());
+    assert!(fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -733,14 +735,14 @@ async fn restored_cluster_sends_no_scheduled_report() {
     fixture.context.store.commit(kit::CONTROL_GROUP, pause).await.unwrap();
     fixture.call(subscribe(|_| ())).await.unwrap();
     fixture.pass(18 * HOUR_MS).await;
-    assert!(fixture.memory.outbox().is_empty());
+    assert!(fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn subscription_shows_that_its_mailbox_is_gone() {
     let fixture = Fixture::start(64);
     fixture.call(subscribe(|_| ())).await.unwrap();
-    fixture.channels.accounts.lock().clear();
+    fixture.lower.remove_account("mail-de");
     fixture.pass(18 * HOUR_MS).await;
     let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await.unwrap();
     assert!(listed.subscriptions[0].last_error.contains("no longer sends email"));

@@ -1,7 +1,8 @@
 //! Tests that the reports add up the tickets' clocks, and decide nothing themselves.
 
-use kit::{DAY_MS, Elapsed, HOUR_MS, MINUTE_MS, ReplyWait, TicketClock, WaitState};
+use kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 use ports::RecordReplica as _;
+use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};
 
 use crate::reporting::personal_data::TOPIC_ERASED;
 use crate::reporting::service_test::Fixture;

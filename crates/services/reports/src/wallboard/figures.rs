@@ -1,20 +1,21 @@
 //! Combines the engine's current state with the measures of the reports.
 //!
-//! Invariant: no measure is defined here. Every figure about a period is a measure from the
-//! `History` link, and only what is waiting now comes from the engine.
+//! Invariant: no measure is defined here. Every figure about a period is a measure from
+//! [`Reporting`], and only what is waiting now comes from the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{CELL_WAIT_MS, Dimension, MeasureQuery, MeasureRow, ServiceContext};
+use kit::{CELL_WAIT_MS, ServiceContext};
 use ports::requests::errors::quorum_lost;
 use proto_api::v1::{GetStatusRequest, GetStatusResponse, RealtimeStats, Refusal, SiteState};
 use tokio::time::timeout;
 
 use crate::wallboard::model::window;
 use crate::wallboard::v1::{Figures, GetWallboardResponse, NamedFigures, Overflow, RegionWait};
+use crate::{Dimension, MeasureQuery, MeasureRow, Reporting};
 
 /// How long the history may take. It outlasts the wait for a silent cell, and a client allows 5 s.
 const HISTORY_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS + 1_000);
@@ -58,11 +59,20 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
-    /// Reads the history. If that fails or takes too long, every site counts as missing, so that the
-    /// wallboard still shows who is waiting.
-    pub(crate) async fn read(context: &ServiceContext) -> Arc<Self> {
+    /// Reads the history.
+    pub(crate) async fn read(context: &ServiceContext, history: &Reporting) -> Arc<Self> {
         let wall_ms = window(context.now_ms());
-        if let Ok(Ok(measured)) = timeout(HISTORY_WAIT, Self::query(context, &wall_ms)).await {
+        Self::in_time(context, wall_ms.clone(), Box::pin(Self::query(history, &wall_ms))).await
+    }
+
+    /// Waits for a query. If it fails or takes too long, every site counts as missing, so that the
+    /// wallboard still shows who is waiting.
+    pub(crate) async fn in_time(
+        context: &ServiceContext,
+        wall_ms: Range<u64>,
+        query: impl Future<Output = Result<Self, Refusal>>,
+    ) -> Arc<Self> {
+        if let Ok(Ok(measured)) = timeout(HISTORY_WAIT, query).await {
             return Arc::new(measured);
         }
         let sites = context.cluster.nodes().into_iter().map(|node| node.site);
@@ -70,8 +80,7 @@ impl Measured {
         Arc::new(Self { wall_ms, missing_sites, ..Self::default() })
     }
 
-    async fn query(context: &ServiceContext, wall_ms: &Range<u64>) -> Result<Self, Refusal> {
-        let history = context.links.history.get()?;
+    async fn query(history: &Reporting, wall_ms: &Range<u64>) -> Result<Self, Refusal> {
         let query = |group_by: &[Dimension]| MeasureQuery {
             wall_ms: wall_ms.clone(),
             group_by: group_by.to_vec(),

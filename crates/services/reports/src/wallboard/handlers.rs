@@ -12,6 +12,7 @@ use proto_api::v1::{RealtimeStats, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use types::routing_config::Distribution;
 
+use crate::Reporting;
 use crate::wallboard::alerts::{DRIFT_WINDOW_MS, alerts, is_needless};
 use crate::wallboard::figures::{self, Measured};
 use crate::wallboard::model::{SAMPLE_INTERVAL_MS, SETTINGS_ID, figures_of, samples_since};
@@ -29,6 +30,7 @@ const MEASURES_LIFETIME: Duration = Duration::from_secs(3);
 
 pub(crate) struct Service {
     context: ServiceContext,
+    reporting: Arc<Reporting>,
     stats: SharedRead<Result<Arc<RealtimeStats>, Refusal>>,
     measured: SharedRead<Arc<Measured>>,
 }
@@ -45,14 +47,15 @@ fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
 }
 
 impl Service {
-    pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context, stats: SharedRead::default(), measured: SharedRead::default() }
+    pub(crate) fn new(context: ServiceContext, reporting: Arc<Reporting>) -> Self {
+        Self { context, reporting, stats: SharedRead::default(), measured: SharedRead::default() }
     }
 
     async fn wallboard(&self, call: &ForwardCall) -> Result<GetWallboardResponse, Refusal> {
         let scope = scope(call)?;
         let stats = self.stats.get(STATS_LIFETIME, figures::read_stats(&self.context));
-        let measured = self.measured.get(MEASURES_LIFETIME, Measured::read(&self.context));
+        let measured =
+            self.measured.get(MEASURES_LIFETIME, Measured::read(&self.context, &self.reporting));
         let (stats, measured) = join(stats, measured).await;
         let stats = stats?;
         let mut board = figures::board(&stats, &measured, self.context.now_ms());

@@ -4,6 +4,7 @@
 //! therefore continues while any active cell and the control group have a quorum.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use futures::future::join;
 use kit::{
@@ -12,6 +13,7 @@ use kit::{
 };
 use proto_api::v1::Refusal;
 
+use crate::Reporting;
 use crate::wallboard::figures::{Measured, board, read_stats};
 use crate::wallboard::model::{
     SAMPLE_INTERVAL_MS, SAMPLE_QUEUES_MAX, SINGLETON, period_start, time_key,
@@ -68,23 +70,27 @@ impl Worker for SamplingScheduler {
 }
 
 /// Takes a sample in every interval, until no conversation waits and the cell's events have ceased.
-pub(crate) struct Sampler(pub(crate) ServiceContext);
+pub(crate) struct Sampler {
+    pub(crate) context: ServiceContext,
+    pub(crate) reporting: Arc<Reporting>,
+}
 
 impl Sampler {
     /// Returns true if the cell's feed shows activity that the worker has not noted yet.
     async fn is_worker_behind(&self, cell: u32) -> Result<bool, Refusal> {
         let backlog =
             move |records: &Snapshot| WorkerBacklog::of(&SamplingScheduler, cell, records);
-        Ok(self.0.store.read_local(cell, backlog).await?.pending_wall_ms.is_some())
+        Ok(self.context.store.read_local(cell, backlog).await?.pending_wall_ms.is_some())
     }
 
     /// Stores the sample of an interval unless another cell has, and returns it.
     async fn sample(&self, wall_ms: u64) -> Result<Sample, Refusal> {
-        let store = &self.0.store;
+        let store = &self.context.store;
         if let Some(stored) = store.local_control().get::<Sample>(&time_key(wall_ms))? {
             return Ok(stored.value);
         }
-        let (stats, measured) = join(read_stats(&self.0), Measured::read(&self.0)).await;
+        let (stats, measured) =
+            join(read_stats(&self.context), Measured::read(&self.context, &self.reporting)).await;
         let stats = stats?;
         let sample = sample_of(wall_ms, board(&stats, &measured, wall_ms));
         let mut writes = Transaction::default();
@@ -108,7 +114,7 @@ impl Job for Sampler {
     ) -> Result<Next<Sampling>, Refusal> {
         // Sampling serves the whole cell, and is no part of the request that happened to start it.
         // The commit would pass that trace on to every later sample, so it is outside the trace too.
-        self.0.env.tracer.in_trace(None, self.sample_and_reschedule(group, due)).await?;
+        self.context.env.tracer.in_trace(None, self.sample_and_reschedule(group, due)).await?;
         Ok(Next::Written)
     }
 }
@@ -119,7 +125,7 @@ impl Sampler {
         group: u32,
         due: &Stored<Sampling>,
     ) -> Result<(), Refusal> {
-        let now_ms = self.0.env.clock.now_ms();
+        let now_ms = self.context.env.clock.now_ms();
         // A sample that fails is not retried, and leaves a gap in the trend.
         let sampled = self.sample(period_start(now_ms, SAMPLE_INTERVAL_MS)).await;
         let is_empty = |sample: &Sample| sample.total.unwrap_or_default().waiting == 0;
@@ -132,7 +138,7 @@ impl Sampler {
         } else {
             writes.put(&Sampling { due_wall_ms: next_due_ms(group, now_ms), ..due.value });
         }
-        self.0.store.commit(group, writes).await?;
+        self.context.store.commit(group, writes).await?;
         sampled.map(drop)
     }
 }

@@ -1,12 +1,11 @@
 //! Tests of `WallboardService`, the worker and the timer, on in-memory stores.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::join_all;
-use kit::Dimension::{Queue, Region, Site};
-use kit::{HOUR_MS, MINUTE_MS, MeasureRow, Registry, Transaction};
+use channels::testing::Neighbors;
+use kit::testing::FixedStaff;
+use kit::{HOUR_MS, MINUTE_MS, Registry, Transaction};
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use ports::RecordReplica as _;
@@ -16,11 +15,19 @@ use proto_api::v1::{
     CellStats, ErrorReason, GetStatusRequest, GetStatusResponse, QueueView, RealtimeStats,
     RecentStats, Refusal, Role, SiteView,
 };
-use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide, root_as};
+use service_testkit::{TestNode, deref_to_node, root_as};
 
+use crate::MeasureRow;
+use crate::testing::start_reporting;
+use crate::wallboard::alerts::alerts;
+use crate::wallboard::figures::{self, Measured};
 use crate::wallboard::model::SAMPLE_INTERVAL_MS;
 use crate::wallboard::stored::Sampling;
 use crate::wallboard::v1::*;
+
+/// A customer of the region `fra` whom an agent at `iad` has answered after 4 s.
+const OVERFLOWED: &str = "region=fra outcome=closed agent=grace-miller agentSite=iad waitMs=4000 \
+    replyMs=1 responseMs=4001 firstResponseMs=4001 handleMs=10000";
 
 type SharedStats = Arc<Mutex<RealtimeStats>>;
 
@@ -41,30 +48,55 @@ fn engine(handlers: &mut Handlers<SharedStats>) {
 
 struct Fixture {
     node: TestNode,
-    history: Arc<MemoryHistory>,
     stats: SharedStats,
 }
 
 deref_to_node!(Fixture);
 
 impl Fixture {
+    /// Starts with a history that records nothing, so that only the wallboard writes.
     fn start() -> Self {
+        Self::start_with(|registry| drop(registry.workers.remove(0)))
+    }
+
+    fn with_recorder() -> Self {
         Self::start_with(|_| ())
     }
 
+    /// `change` gets the workers in this order: the history's recorder, and the wallboard's own.
     fn start_with(change: fn(&mut Registry)) -> Self {
         let mut node = TestNode::default();
         node.clock.advance_ms(24 * HOUR_MS - node.clock.now_ms() % HOUR_MS);
         let stats = SharedStats::default();
         node.serve_engine(&[engine], stats.clone());
-        let history = Arc::<MemoryHistory>::default();
-        provide!(node, history, [history]);
-        crate::wallboard::register(&node.context, &mut node.registry);
+        let channels = Neighbors::start(&node.context, &mut node.registry, &node.memory).channels;
+        let staff = Arc::new(FixedStaff(&[]));
+        let reporting = start_reporting(&node.context, &mut node.registry, staff, channels);
+        crate::wallboard::register(&node.context, &mut node.registry, reporting);
         change(&mut node.registry);
         node.start_runner();
-        let fixture = Self { node, history, stats };
+
+        let fixture = Self { node, stats };
         fixture.set_waiting(0);
         fixture
+    }
+
+    /// Lets the history record a visit to a queue that has begun a minute ago. This takes 2 s.
+    async fn record(&self, id: &str, facts: &str) {
+        let started_ms = self.clock.now_ms() - MINUTE_MS;
+        let facts = format!(
+            "{facts} segment=1 origin=opened last=true queue=other channel=web thresholdMs=20000 \
+             definition=4 startedWallMs={started_ms}"
+        );
+        let facts =
+            Vec::from_iter(facts.split_whitespace().filter_map(|fact| fact.split_once('=')));
+        self.append_event(1, "segment.updated", id, &facts);
+        self.pass(0).await;
+    }
+
+    /// Returns the wallboard for the engine's statistics and these measures.
+    fn board(&self, measured: &Measured) -> GetWallboardResponse {
+        figures::board(&self.stats.lock(), measured, self.clock.now_ms())
     }
 
     /// Makes `waiting` conversations wait in each of two queues, sites and cells.
@@ -143,15 +175,16 @@ async fn figures_are_the_measures_of_the_history_and_not_the_engines_counters() 
         ("csat", 8.0 / 13.0),
         ("ratings", 13.0),
     ];
-    *fixture.history.rows.lock() = vec![
-        (vec![], row(&[], &measures)),
-        (vec![Site], row(&["iad"], &measures)),
-        (vec![Queue], row(&[""], &measures)),
-        (vec![Queue], row(&["travel"], &measures)),
-        (vec![Region, Site], row(&["fra", "fra"], &[("answered", 1.0)])),
-        (vec![Region, Site], row(&["fra", "iad"], &[("answered", 3.0)])),
-    ];
-    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    let board = fixture.board(&Measured {
+        total: row(&[], &measures),
+        sites: vec![row(&["iad"], &measures)],
+        queues: vec![row(&[""], &measures), row(&["travel"], &measures)],
+        flows: vec![
+            row(&["fra", "fra"], &[("answered", 1.0)]),
+            row(&["fra", "iad"], &[("answered", 3.0)]),
+        ],
+        ..Measured::default()
+    });
     let unmeasured = Figures { waiting: 2, ..Figures::default() };
     let expected = Figures {
         service_level_basis_points: Some(8_666),
@@ -170,33 +203,32 @@ async fn figures_are_the_measures_of_the_history_and_not_the_engines_counters() 
     }
     let flow = Overflow { from_site: "fra".into(), to_site: "iad".into(), conversations: 3 };
     assert_eq!(board.overflow, [flow]);
+
+    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
     let now_ms = fixture.clock.now_ms();
     let period = now_ms - 25 * MINUTE_MS..now_ms + 5 * MINUTE_MS;
     assert_eq!(board.from_wall_ms..board.to_wall_ms, period);
-    let asked = fixture.history.asked.lock();
-    assert_eq!(asked.iter().filter(|query| query.wall_ms == period).count(), 5);
 }
 
 #[tokio::test(start_paused = true)]
 async fn site_without_agents_has_no_occupancy_and_no_alert_about_it() {
     let fixture = Fixture::start();
     fixture.stats.lock().sites[0].agents = 0;
-    let full = |site: &str| (vec![Site], row(&[site], &[("occupancy", 1.0)]));
-    *fixture.history.rows.lock() = vec![full("fra"), full("iad")];
-    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    let sites = ["fra", "iad"].map(|site| row(&[site], &[("occupancy", 1.0)])).into();
+    let board = fixture.board(&Measured { sites, ..Measured::default() });
     let shown = board.sites.iter().map(|site| site.figures.unwrap().occupancy_basis_points);
     assert_eq!(Vec::from_iter(shown), [None, Some(10_000)]);
-    assert_eq!(Vec::from_iter(board.alerts.iter().map(|alert| alert.site.as_str())), ["iad"]);
+
+    let thresholds = fixture.call(GetThresholdsRequest {}).await.unwrap().thresholds.unwrap();
+    let raised = alerts(&fixture.stats.lock(), &board, &[], &thresholds);
+    assert_eq!(Vec::from_iter(raised.iter().map(|alert| alert.site.as_str())), ["iad"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn wait_belongs_to_the_customers_region_although_another_site_answered() {
-    let fixture = Fixture::start();
-    *fixture.history.rows.lock() = vec![
-        (vec![Site], row(&["iad"], &[("asa", 4.0)])),
-        (vec![Region], row(&["fra"], &[("asa", 4.0)])),
-        (vec![Region], row(&["iad"], &[("abandoned", 1.0)])),
-    ];
+    let fixture = Fixture::with_recorder();
+    fixture.record("c1-1", OVERFLOWED).await;
+    fixture.record("c1-2", "region=iad outcome=abandoned waitMs=30000").await;
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
     assert_eq!(board.region_waits, [RegionWait { region: "fra".into(), asa_ms: 4_000 }]);
     let limited = fixture.call_limited(GetWallboardRequest {}, &["iad"], &[]).await.unwrap();
@@ -205,16 +237,14 @@ async fn wait_belongs_to_the_customers_region_although_another_site_answered() {
 
 #[tokio::test(start_paused = true)]
 async fn old_overdue_mail_is_shown_beside_a_perfect_service_level() {
-    let fixture = Fixture::start();
-    *fixture.history.rows.lock() = vec![
-        (vec![Queue], row(&["billing"], &[("service_level", 1.0)])),
-        (
-            vec![Queue, Site],
+    let board = Fixture::start().board(&Measured {
+        queues: vec![row(&["billing"], &[("service_level", 1.0)])],
+        overdue: vec![
             row(&["billing", "fra"], &[("overdue", 7.0), ("waiting_messages", 12.0)]),
-        ),
-        (vec![Queue, Site], row(&["billing", "iad"], &[("overdue", 2.0)])),
-    ];
-    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+            row(&["billing", "iad"], &[("overdue", 2.0)]),
+        ],
+        ..Measured::default()
+    });
     let overdue = |rows: &[NamedFigures]| {
         Vec::from_iter(rows.iter().map(|named| named.figures.unwrap().overdue_now))
     };
@@ -228,22 +258,24 @@ async fn old_overdue_mail_is_shown_beside_a_perfect_service_level() {
 
 #[tokio::test(start_paused = true)]
 async fn viewers_share_one_reading_of_the_history() {
-    let fixture = Fixture::start();
-    for readings in 1..=2 {
-        join_all((0..100).map(|_| fixture.call(GetWallboardRequest {}))).await;
-        assert_eq!(fixture.history.asked.lock().len(), 5 * readings);
-        fixture.advance(0).await;
-    }
+    let fixture = Fixture::with_recorder();
+    let answered =
+        async || fixture.call(GetWallboardRequest {}).await.unwrap().total.unwrap().answered;
+    assert_eq!(answered().await, 0);
+    fixture.record("c1-1", OVERFLOWED).await;
+    assert_eq!(answered().await, 0);
+    fixture.advance(0).await;
+    assert_eq!(answered().await, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn incomplete_history_is_named_and_marks_the_trend() {
-    let fixture = Fixture::start();
-    fixture.history.missing_sites.lock().push("iad".to_owned());
+    let fixture = Fixture::with_recorder();
+    fixture.memory.groups[2].set_quorum(false);
     fixture.emit(1, "conversation.opened");
     fixture.intervals(1).await;
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
-    assert_eq!(board.missing_sites, ["iad"]);
+    assert_eq!(board.missing_sites, ["sha"]);
     let point = fixture.call(GetTrendRequest::default()).await.unwrap().points.remove(0);
     assert!(point.history_partial && !point.partial);
 }
@@ -252,8 +284,8 @@ async fn incomplete_history_is_named_and_marks_the_trend() {
 async fn waiting_customers_are_shown_while_the_history_does_not_answer() {
     let fixture = Fixture::start();
     fixture.set_waiting(1);
-    fixture.history.is_silent.store(true, Ordering::Relaxed);
-    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    let measured = Measured::in_time(&fixture.context, 0..1, std::future::pending()).await;
+    let board = fixture.board(&measured);
     assert_eq!(board.total, Some(Figures { waiting: 2, ..Figures::default() }));
     assert!(board.missing_sites.contains(&"fra".to_owned()), "{:?}", board.missing_sites);
 }
@@ -320,10 +352,9 @@ async fn trend_continues_without_a_cell_and_is_readable_without_a_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn limited_supervisor_sees_only_their_sites_and_queues() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::with_recorder();
     fixture.set_waiting(1);
-    let flow = row(&["fra", "iad"], &[("answered", 1.0)]);
-    fixture.history.rows.lock().push((vec![Region, Site], flow));
+    fixture.record("c1-1", OVERFLOWED).await;
     fixture.emit(1, "conversation.assigned");
     fixture.intervals(1).await;
     let queues = ["travel"];

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use channels::{OutboxMail, OutboxMessage, Purpose};
 use kit::recovery::endings::{Ending, Repeater};
 use kit::{
-    Address, CONTROL_GROUP, DAY_MS, Entity as _, Job, MINUTE_MS, Next, Order, OutboxMail,
-    OutboxMessage, Purpose, RetryPolicy, Scan, Stored, Transaction, contended, is_unlimited,
-    not_allowed, principal, short_hash,
+    Address, CONTROL_GROUP, DAY_MS, Entity as _, Job, MINUTE_MS, Next, Order, RetryPolicy, Scan,
+    Stored, Transaction, contended, is_unlimited, not_allowed, principal, short_hash,
 };
 use ports::requests::errors::{
     field_invalid, internal, is_permanent, not_found, permission_denied,
@@ -126,7 +126,7 @@ impl Reporting {
     }
 
     fn email_accounts(&self) -> Result<Vec<String>, Refusal> {
-        let channels = self.context.links.channels.get()?;
+        let channels = &self.channels;
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| config.channel_accounts.keys());
         let is_email = |account: &String| channels.info(account).is_some_and(|info| info.is_email);
@@ -135,10 +135,9 @@ impl Reporting {
 
     /// Returns the staff mailbox, which no API key can redirect, or else the only mailbox.
     fn suggested_account(&self) -> Result<Option<String>, Refusal> {
-        let channels = self.context.links.channels.get()?;
         let mut all = self.email_accounts()?;
         let only = all.pop().filter(|_| all.is_empty());
-        Ok(self.context.staff_mailbox(&*channels).or(only))
+        Ok(self.channels.staff_mailbox().or(only))
     }
 
     fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {
@@ -223,7 +222,7 @@ impl Reporting {
         }
         let mut writes = Transaction::default();
         writes.create(&queued);
-        let channels = context.links.channels.get()?;
+        let channels = &self.channels;
         for recipient in &settings.recipients {
             let to = Address {
                 account: settings.account.clone(),

@@ -3,8 +3,9 @@
 //! Every event of a ticket describes its whole state, so the next event makes up for a lost one. A
 //! period that was resolved keeps its names, whatever happens to the ticket afterward.
 
-use kit::{DAY_MS, FeedEvent, Snapshot, TicketClock, Transaction};
+use kit::{DAY_MS, FeedEvent, Snapshot, Transaction};
 use proto_api::v1::Refusal;
+use ticket_clock::TicketClock;
 
 use super::{Data, TICKET_RATINGS_INDEX, capped, periods, ticket_names};
 use crate::reporting::Reporting;

@@ -3,8 +3,9 @@
 //! Invariant: the start, the deadline, the business time and the result of a wait are copied from the
 //! ticket's clock. Each event describes a whole wait, so the next event makes up for a lost one.
 
-use kit::{FeedEvent, ReplyWait, Snapshot, Transaction, WaitState, account_config};
+use kit::{FeedEvent, Snapshot, Transaction, account_config};
 use proto_api::v1::Refusal;
+use ticket_clock::{ReplyWait, WaitState};
 
 use super::{Data, capped, is_interruptible, periods, ticket_names};
 use crate::reporting::Reporting;

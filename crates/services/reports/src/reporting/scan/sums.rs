@@ -5,8 +5,9 @@
 
 use std::ops::{Index, IndexMut, Range};
 
-use kit::{HOUR_MS, MINUTE_MS, SATISFIED_SCORE_MIN};
+use kit::{HOUR_MS, MINUTE_MS};
 
+use crate::SATISFIED_SCORE_MIN;
 use crate::reporting::scan::histogram::Histogram;
 use crate::reporting::stored::{BotOutcome, Fact, HandoffReason, Row};
 
