@@ -14,21 +14,43 @@ mod staff;
 
 use std::sync::Arc;
 
+use customers::Customers;
 use kit::{PersonalData, Registry, ServiceContext};
+use reports::Regions;
+
+use crate::{Deps, Incidents};
 
 kit::include_messages!("antiphon.callbacks", stored);
 
+/// The service's state on one node.
+struct Callbacks {
+    context: ServiceContext,
+    customers: Arc<Customers>,
+    regions: Arc<Regions>,
+    incidents: Arc<Incidents>,
+}
+
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [incidents, regions]);
-    registry.serve(&v1::SCHEMA, HANDLERS, context.clone());
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+    incidents: Arc<Incidents>,
+) {
+    let service = Callbacks {
+        context: context.clone(),
+        customers: deps.customers.clone(),
+        regions: deps.regions.clone(),
+        incidents,
+    };
+    registry.serve(&v1::SCHEMA, HANDLERS, service);
+
     let lifecycle = Arc::new(lifecycle::Lifecycle(context.clone()));
     let personal_data: Arc<dyn PersonalData> = lifecycle.clone();
-    (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
-    context.index_addresses::<stored::Callback>();
+    (context.extensions.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    customers::index_addresses::<stored::Callback>(context);
     registry.workers.push(lifecycle.clone());
     registry.jobs.push(lifecycle);
 }
 
-const HANDLERS: &[kit::Declare<ServiceContext>] =
-    &[request::declare, settings::declare, staff::declare];
+const HANDLERS: &[kit::Declare<Callbacks>] = &[request::declare, settings::declare, staff::declare];

@@ -33,9 +33,13 @@ mod texts;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{CONTROL_GROUP, Incidents, PersonalData, Registry, ServiceContext, StaffDirectory};
+use channels::Channels;
+use customers::Customers;
+use kit::{CONTROL_GROUP, PersonalData, Registry, ServiceContext, StaffDirectory};
 use ports::requests::errors::quorum_lost;
 use proto_api::v1::Refusal;
+
+use crate::Deps;
 
 kit::include_messages!("antiphon.incidents", stored);
 
@@ -44,16 +48,21 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// The name under which the service itself acts.
 const SYSTEM: &str = "system";
 
-/// The service's state on one node.
-struct Service {
+/// The service's state on one node. It describes the incidents from the local replica.
+pub struct Service {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
     board: notices::Board,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [channels, customers]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+) -> Arc<Service> {
     context.names_sites::<stored::IncidentRecord>(
         |incident, rename| {
             // Years of resolved incidents would not fit in the rename's transaction. They get the
@@ -72,13 +81,15 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     );
     context.follows_reports::<stored::IncidentRecord>(|_| model::FORMER_DAYS, |_, _| {});
     context.follows_reports::<stored::Affected>(|_| affected::FORMER_DAYS, |_, _| {});
-    let service =
-        Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
-    let links = &context.links;
-    let link: Arc<dyn Incidents> = service.clone();
+    let service = Arc::new(Service {
+        context: context.clone(),
+        staff: deps.staff.clone(),
+        customers: deps.customers.clone(),
+        channels: deps.channels.clone(),
+        board: notices::Board::default(),
+    });
     let data: Arc<dyn PersonalData> = service.clone();
-    links.incidents.set(&link);
-    links.personal_data.lock().push(Arc::downgrade(&data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&data));
 
     registry.workers.push(Arc::new(Feed(service.clone())));
     registry.jobs.push(Arc::new(automatic::OutageJob(service.clone())));
@@ -87,19 +98,22 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     registry.jobs.push(Arc::new(follow_up::MailingJob(service.clone())));
     registry.jobs.push(Arc::new(follow_up::SendJob(service.clone())));
 
+    keep_board_current(context, service.clone());
     let watcher = service.clone();
     let stop = context.stop.clone();
-    let task = async move {
-        let both = futures::future::join(
-            notices::publish_changes(&watcher),
-            automatic::watch_sites(&watcher),
-        );
-        stop.run_until_cancelled(both).await;
-    };
+    let task = async move { stop.run_until_cancelled(automatic::watch_sites(&watcher)).await };
     context.env.edge.spawn("incidents", task).detach();
 
     let handlers = [handlers::declare, playbooks::declare, notices::declare, review::declare];
-    registry.serve(&v1::SCHEMA, &handlers, service);
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
+}
+
+/// Keeps what customers see of the incidents current, until `context` stops.
+pub(crate) fn keep_board_current(context: &ServiceContext, service: Arc<Service>) {
+    let stop = context.stop.clone();
+    let task = async move { stop.run_until_cancelled(notices::publish_changes(&service)).await };
+    context.env.edge.spawn("incident notices", task).detach();
 }
 
 /// Fails with `QUORUM_LOST` if a call to a group's leader takes longer than [`LEADER_WAIT`].

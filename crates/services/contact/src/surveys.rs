@@ -35,7 +35,12 @@ mod tasks;
 
 use std::sync::Arc;
 
-use kit::{PersonalData, Registry, SampleSurveys, ServiceContext, StaffDirectory};
+use channels::Channels;
+use customers::Customers;
+use kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+use tickets::Tickets;
+
+use crate::Deps;
 
 kit::include_messages!("antiphon.surveys", stored);
 
@@ -43,17 +48,24 @@ kit::include_messages!("antiphon.surveys", stored);
 struct Surveys {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
+    tickets: Arc<Tickets>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [channels, customers, tickets]);
-    let context = context.clone();
-    let service = Arc::new(Surveys { context, staff });
+pub(crate) fn register(context: &ServiceContext, registry: &mut Registry, deps: &Deps) {
+    let service = Arc::new(Surveys {
+        context: context.clone(),
+        staff: deps.staff.clone(),
+        customers: deps.customers.clone(),
+        channels: deps.channels.clone(),
+        tickets: deps.tickets.clone(),
+    });
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    (service.context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
-    service.context.links.export_tables.lock().push(export_table::TABLE);
-    service.context.links.sample_surveys.set(&(service.clone() as Arc<dyn SampleSurveys>));
+    (service.context.extensions.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    service.context.extensions.export_tables.lock().push(export_table::TABLE);
+    deps.reporting.sample_surveys.set(&(service.clone() as _));
     tasks::register(&service, registry);
     registry.serve(&v1::SCHEMA, &[answers::declare, reports::declare, settings::declare], service);
 }

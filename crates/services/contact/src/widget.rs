@@ -15,7 +15,7 @@
 
 mod availability;
 mod consent;
-mod help_center;
+pub(crate) mod help_center;
 mod mailbox;
 mod pre_chat;
 #[cfg(test)]
@@ -27,9 +27,13 @@ mod visitors;
 
 use std::sync::Arc;
 
-use kit::{HelpWidgets, MailboxChoices, PersonalData, Registry, ServiceContext};
+use channels::{Channels, MailboxChoices};
+use kit::{PersonalData, Registry, ServiceContext};
+use tickets::Tickets;
 use tokio::sync::watch;
 use types::routing_config::VersionedRoutingConfig;
+
+use crate::Deps;
 
 kit::include_messages!("antiphon.widget", stored);
 
@@ -37,29 +41,30 @@ kit::include_messages!("antiphon.widget", stored);
 pub struct Widgets {
     context: ServiceContext,
     routing_config: watch::Receiver<Option<VersionedRoutingConfig>>,
+    channels: Arc<Channels>,
+    tickets: Arc<Tickets>,
     queues: availability::QueueCache,
 }
 
-/// Adds the service to a node. `routing_config` follows the node's replica of the control group.
-pub fn register(
+/// Adds the service to a node.
+pub(crate) fn register(
     context: &ServiceContext,
     registry: &mut Registry,
-    routing_config: watch::Receiver<Option<VersionedRoutingConfig>>,
+    deps: &Deps,
 ) -> Arc<Widgets> {
     let widgets = Arc::new(Widgets {
         context: context.clone(),
-        routing_config,
+        routing_config: deps.routing_config.clone(),
+        channels: deps.channels.clone(),
+        tickets: deps.tickets.clone(),
         queues: availability::QueueCache::default(),
     });
     let personal_data: Arc<dyn PersonalData> = widgets.clone();
     let personal_data = Arc::downgrade(&personal_data);
-    context.links.personal_data.lock().push(personal_data);
-    context.index_addresses::<stored::Visitor>();
-    let link: Arc<dyn HelpWidgets> = widgets.clone();
-    context.links.widgets.set(&link);
+    context.extensions.personal_data.lock().push(personal_data);
+    customers::index_addresses::<stored::Visitor>(context);
     let choices: Arc<dyn MailboxChoices> = widgets.clone();
-    context.links.mailbox_choices.set(&choices);
-    kit::use_links!(registry, context.links, [channels, tickets]);
+    deps.channels.mailbox_choices.set(&choices);
     context.problems.add_source(&widgets);
     registry.serve(&v1::SCHEMA, &[declare], widgets.clone());
     widgets

@@ -3,11 +3,11 @@
 //! Invariant: a callback is in the lists and has a timer while its conversation is open, and has an
 //! expiry afterward.
 
+use customers::GivenAddress;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
-    Address, AddressHolder, AddressUse, DAY_MS, DataSubject, Entity as _, FeedEvent, GivenAddress,
-    Job, Next, PersonalData, Redaction, ServiceContext, Snapshot, Stored, Transaction, Worker,
-    has_ended,
+    Address, AddressHolder, AddressUse, DAY_MS, DataSubject, Entity as _, FeedEvent, Job, Next,
+    PersonalData, Redaction, ServiceContext, Snapshot, Stored, Transaction, Worker, has_ended,
 };
 use ports::requests::errors::is_conversation_gone;
 use proto_api::v1::Refusal;

@@ -21,7 +21,7 @@ use proto_internal::raft::v1::ForwardCall;
 use crate::callbacks::lifecycle::{account_key, number_key};
 use crate::callbacks::settings::offer;
 use crate::callbacks::stored::Callback;
-use crate::callbacks::v1;
+use crate::callbacks::{Callbacks, v1};
 
 /// Maximum number of open callbacks from an account's anonymous visitors.
 pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
@@ -30,21 +30,22 @@ pub(crate) const ANONYMOUS_PER_NUMBER_MAX: usize = 3;
 /// The delay before the first check that the conversation is still open.
 const FIRST_CHECK_MS: u64 = 60_000;
 
-kit::declare_handlers!(|context: &ServiceContext, request, call| {
-    v1::GetCallbackOfferRequest => get_offer(context, request, call).await,
-    v1::RequestCallbackRequest => request_callback(context, request, call).await,
+kit::declare_handlers!(|service: &Callbacks, request, call| {
+    v1::GetCallbackOfferRequest => get_offer(service, request, call).await,
+    v1::RequestCallbackRequest => request_callback(service, request, call).await,
 });
 
 async fn get_offer(
-    context: &ServiceContext,
+    service: &Callbacks,
     request: &v1::GetCallbackOfferRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetCallbackOfferResponse, Refusal> {
+    let context = &service.context;
     let mut response = v1::GetCallbackOfferResponse::default();
     let offer = if request.conversation_id.is_empty() {
         let account = &principal(call)?.account;
         let queue = context.channel_account(account)?.queue;
-        offer(context, account, queue.as_str())?
+        offer(service, account, queue.as_str())?
     } else {
         let (cell, found) = owned(context, &request.conversation_id, call).await?;
         let stored = context.store.get::<Callback>(cell, &found.conversation_id);
@@ -52,10 +53,9 @@ async fn get_offer(
         if has_ended(found.state()) {
             return Ok(response);
         }
-        let regions = context.links.regions.get()?;
-        response.suggested =
-            found.callback_offered || regions.offers_callback(&found.account, found.waited_ms);
-        offer(context, &found.account, &found.queue)?
+        response.suggested = found.callback_offered
+            || service.regions.offers_callback(&found.account, found.waited_ms);
+        offer(service, &found.account, &found.queue)?
     };
     response.phone = offer.phone;
     response.suggested |= offer.is_suggested;
@@ -82,14 +82,14 @@ async fn owned(
 }
 
 async fn request_callback(
-    context: &ServiceContext,
+    service: &Callbacks,
     request: &v1::RequestCallbackRequest,
     call: &ForwardCall,
 ) -> Result<v1::RequestCallbackResponse, Refusal> {
-    let store = &context.store;
+    let store = &service.context.store;
     let requested = match store.remembered(call, &request.request_id).await? {
         Some(earlier) => earlier,
-        None => create(context, request, call).await?,
+        None => create(service, request, call).await?,
     };
     let read = async {
         let (cell, id) = kit::locate_conversation(&requested.id)?;
@@ -105,12 +105,13 @@ fn for_customer(callback: Callback) -> v1::Callback {
 
 /// Stores a callback, and returns a reference to its conversation.
 async fn create(
-    context: &ServiceContext,
+    service: &Callbacks,
     request: &v1::RequestCallbackRequest,
     call: &ForwardCall,
 ) -> Result<Reference, Refusal> {
+    let context = &service.context;
     let attempt = Attempt {
-        context,
+        service,
         request: normalized(context, request).await?,
         call,
         caller: principal(call)?,
@@ -160,7 +161,7 @@ fn check_number(plans: &Plans, typed: &str) -> Result<String, Refusal> {
 
 /// One call of `RequestCallback`.
 struct Attempt<'a> {
-    context: &'a ServiceContext,
+    service: &'a Callbacks,
     request: v1::RequestCallbackRequest,
     call: &'a ForwardCall,
     caller: &'a Principal,
@@ -174,12 +175,17 @@ impl Attempt<'_> {
     /// Opens a conversation with the customer's message. A customer makes the call themselves, so
     /// that it needs their consent and counts against their budgets.
     async fn open(&self) -> Result<String, Refusal> {
-        let context = self.context;
+        let context = &self.service.context;
         let request = &self.request;
         let open = normalize::open(OpenRequest {
             request_id: request.request_id.clone(),
             account: request.account.clone(),
-            customer: context.identity(&request.account, &request.customer).await.customer,
+            customer: self
+                .service
+                .customers
+                .identity(&request.account, &request.customer)
+                .await
+                .customer,
             display_name: request.display_name.clone(),
             language: request.language.clone(),
             text: request.text.clone(),
@@ -215,11 +221,11 @@ impl Attempt<'_> {
     /// Checks that the account offers calls, and that an anonymous visitor is within the limits.
     /// Concurrent requests can exceed a limit by their own number.
     async fn admit(&self, account: &str, customer: &str, queue: &str) -> Result<(), Refusal> {
-        if !offer(self.context, account, queue)?.phone {
+        if !offer(self.service, account, queue)?.phone {
             let message = format!("the channel account {account} does not offer phone callbacks");
             return Err(not_allowed(message));
         }
-        if self.context.is_blocked(Blocked::Phone(&self.request.phone)) {
+        if self.service.context.is_blocked(Blocked::Phone(&self.request.phone)) {
             return Err(not_allowed("this phone number cannot be called back"));
         }
         if !self.is_anonymous() {
@@ -230,7 +236,7 @@ impl Attempt<'_> {
             (account_key(account), ANONYMOUS_PER_ACCOUNT_MAX),
         ] {
             let scan = Scan::index_key(Callback::KIND, &key);
-            let open = self.context.scan_account::<Callback>(account, scan).await?;
+            let open = self.service.context.scan_account::<Callback>(account, scan).await?;
             let others = open.iter().filter(|callback| callback.value.customer != customer);
             if others.count() >= limit {
                 return Err(exhausted("open callbacks", limit));
@@ -241,7 +247,7 @@ impl Attempt<'_> {
 
     /// Keeps the conversation in its queue, with the customer's message.
     async fn keep_waiting(&self, found: &ConversationSummary) -> Result<(), Refusal> {
-        let context = self.context;
+        let context = &self.service.context;
         let request = &self.request;
         let id = &found.conversation_id;
         if has_ended(found.state()) {
@@ -276,8 +282,8 @@ impl Attempt<'_> {
     async fn writes(&self, cell: u32, found: &ConversationSummary) -> Result<Transaction, Refusal> {
         let request = &self.request;
         let id = &found.conversation_id;
-        let now_ms = self.context.now_ms();
-        let read = self.context.store.get::<Callback>(cell, id).await?;
+        let now_ms = self.service.context.now_ms();
+        let read = self.service.context.store.get::<Callback>(cell, id).await?;
         let earlier = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let or = |given: &str, other: &str| if given.is_empty() { other } else { given }.to_owned();
         let verified_name =

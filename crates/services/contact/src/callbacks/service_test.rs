@@ -2,11 +2,11 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kit::block_list::{BLOCK_KIND, Blocked};
-use kit::{DataSubject, Event, Incidents, RegionFacts, Regions, testing};
+use kit::testing::FixedStaff;
+use kit::{CONTROL_GROUP, DataSubject, Event, Transaction, testing};
 use parking_lot::Mutex;
 use ports::requests::errors::refusal;
 use ports::requests::methods::Handlers;
@@ -14,20 +14,21 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Record, Txn};
-use service_testkit::{
-    SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, provide, root_as,
-};
+use reports::regions::v1::{RegionProfile, RegionTimes, SetRegionProfileRequest};
+use service_testkit::{SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, root_as};
+use tickets::testing::Neighbors;
 
 use crate::callbacks::request::ANONYMOUS_PER_NUMBER_MAX;
+use crate::callbacks::stored::Settings;
 use crate::callbacks::{register, v1};
+use crate::incidents;
 
 const ACCOUNT: &str = "web-de";
 
-/// The engine and the other services.
+/// The engine.
 #[derive(Default)]
 struct World {
     conversations: Mutex<Vec<api::ConversationSummary>>,
-    has_incident: AtomicBool,
 }
 
 impl World {
@@ -88,26 +89,6 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
 }
 
-impl Incidents for World {
-    fn offers_callback(&self, _: &str, _: &str) -> bool {
-        self.has_incident.load(Relaxed)
-    }
-
-    fn announcement_uri(&self, _: &str) -> Option<String> {
-        None
-    }
-}
-
-impl Regions for World {
-    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
-        Ok(Vec::new())
-    }
-
-    fn offers_callback(&self, _: &str, waited_ms: u64) -> bool {
-        waited_ms >= 60_000
-    }
-}
-
 struct Fixture {
     node: TestNode,
     world: Arc<World>,
@@ -130,16 +111,54 @@ fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
 }
 
 impl Fixture {
-    /// Starts the service during an incident, so that phone callbacks are offered.
+    /// Starts the service with phone callbacks on [`ACCOUNT`].
     fn new() -> Self {
+        let fixture = Self::without_phone();
+        let mut writes = Transaction::default();
+        writes.put(&Settings { account: ACCOUNT.to_owned(), phone: true });
+        fixture.memory.groups[CONTROL_GROUP as usize].commit(writes);
+        fixture
+    }
+
+    fn without_phone() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         let world = Arc::new(World::default());
-        world.has_incident.store(true, Relaxed);
-        provide!(node, world, [incidents, regions]);
         node.serve_engine(&[engine], world.clone());
-        register(&node.context, &mut node.registry);
+
+        let (context, registry) = (&node.context, &mut node.registry);
+        let staff = Arc::new(FixedStaff(&[("root", Role::Admin)]));
+        let lower = Neighbors::start(context, registry, &node.memory, staff.clone());
+        let deps = crate::testing::deps(context, registry, &lower, staff);
+        let register_incidents =
+            |context: &_, registry: &mut _| incidents::register(context, registry, &deps);
+        let incidents = testing::as_neighbor(context, registry, register_incidents);
+        incidents::keep_board_current(context, incidents.clone());
+        register(context, registry, &deps, incidents);
         node.start_runner();
         Self { node, world }
+    }
+
+    /// Opens an incident on [`ACCOUNT`] whose playbook offers callbacks, and returns its ID.
+    async fn open_incident(&self) -> String {
+        use crate::incidents::v1::*;
+
+        let name = "calls".to_owned();
+        let playbook =
+            Some(Playbook { name: name.clone(), offer_callbacks: true, ..Default::default() });
+        self.node.call(SetPlaybookRequest { playbook, ..Default::default() }).await.unwrap();
+        let details = Some(IncidentDetails {
+            title: "Outage".to_owned(),
+            kind: IncidentKind::PrCrisis.into(),
+            severity: Severity::Major.into(),
+            scope: Some(IncidentScope { accounts: vec![ACCOUNT.to_owned()], ..Default::default() }),
+            playbook: name,
+            ..Default::default()
+        });
+        self.node
+            .call(OpenIncidentRequest { details, ..Default::default() })
+            .await
+            .unwrap()
+            .incident_id
     }
 
     async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
@@ -174,13 +193,19 @@ async fn only_its_customer_turns_a_waiting_conversation_into_a_callback() {
 
 #[tokio::test(start_paused = true)]
 async fn incident_offers_calls_that_the_settings_do_not() {
-    let fixture = Fixture::new();
-    let ask = v1::GetCallbackOfferRequest::default();
-    for has_incident in [true, false] {
-        fixture.world.has_incident.store(has_incident, Relaxed);
+    let fixture = Fixture::without_phone();
+    let offered = async || {
+        fixture.pass(0).await;
+        let ask = v1::GetCallbackOfferRequest::default();
         let offer = fixture.call(visitor("ann"), &ask).await.unwrap();
-        assert_eq!([offer.phone, offer.suggested], [has_incident; 2]);
-    }
+        [offer.phone, offer.suggested]
+    };
+    let incident_id = fixture.open_incident().await;
+    assert_eq!(offered().await, [true; 2]);
+    let resolve = incidents::v1::ResolveIncidentRequest { incident_id, ..Default::default() };
+    fixture.node.call(resolve).await.unwrap();
+    assert_eq!(offered().await, [false; 2]);
+
     let refused = fixture.call(visitor("ann"), &call_me("")).await;
     assert_eq!(refused, Err(ErrorReason::NotAllowed));
     assert!(fixture.world.conversations.lock().is_empty());
@@ -188,8 +213,18 @@ async fn incident_offers_calls_that_the_settings_do_not() {
 
 #[tokio::test(start_paused = true)]
 async fn region_suggests_a_callback_after_its_wait() {
-    let fixture = Fixture::new();
-    fixture.world.has_incident.store(false, Relaxed);
+    let fixture = Fixture::without_phone();
+    let profile = Some(RegionProfile {
+        name: "Germany".to_owned(),
+        time_zone: "Europe/Berlin".to_owned(),
+        suggests_callback: true,
+        overrides: Some(RegionTimes { callback_after_s: 60, ..Default::default() }),
+        ..Default::default()
+    });
+    let region =
+        SetRegionProfileRequest { region: "fra".to_owned(), profile, ..Default::default() };
+    fixture.node.call(region).await.unwrap();
+
     let set = v1::SetCallbackSettingsRequest {
         request_id: "set".to_owned(),
         account: ACCOUNT.to_owned(),
@@ -280,7 +315,7 @@ async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
     fixture.clock.advance_ms(61_000);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(fixture.listed(root_as(Role::Admin)).await, []);
-    let service = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let service = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject =
         DataSubject { conversation_ids: vec!["c1-1".to_owned()], ..DataSubject::default() };
     assert_eq!(service.export(&subject).await.unwrap()[0].1["phone"], "+49691234567");

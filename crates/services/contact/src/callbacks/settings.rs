@@ -5,7 +5,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::callbacks::stored::Settings;
-use crate::callbacks::v1;
+use crate::callbacks::{Callbacks, v1};
 
 impl kit::Settings for Settings {
     const KIND: &'static str = "callback_settings";
@@ -17,9 +17,9 @@ impl kit::Settings for Settings {
 
 kit::record_kind!(Settings);
 
-kit::declare_handlers!(|context: &ServiceContext, request, call| {
-    v1::GetCallbackSettingsRequest => get(context, request).await,
-    v1::SetCallbackSettingsRequest => set(context, request, call).await,
+kit::declare_handlers!(|service: &Callbacks, request, call| {
+    v1::GetCallbackSettingsRequest => get(&service.context, request).await,
+    v1::SetCallbackSettingsRequest => set(&service.context, request, call).await,
 });
 
 /// What the customers of an account and queue may ask for at this moment.
@@ -30,13 +30,10 @@ pub(crate) struct Offer {
 }
 
 /// Returns the offer according to the local replica.
-pub(crate) fn offer(
-    context: &ServiceContext,
-    account: &str,
-    queue: &str,
-) -> Result<Offer, Refusal> {
+pub(super) fn offer(service: &Callbacks, account: &str, queue: &str) -> Result<Offer, Refusal> {
+    let context = &service.context;
     let settings = context.store.local_settings::<Settings>(account)?;
-    let in_incident = (context.links.incidents.get()?).offers_callback(account, queue);
+    let in_incident = service.incidents.offers_callback(account, queue);
     Ok(Offer {
         phone: settings.phone || in_incident,
         is_suggested: in_incident || is_closed(context, queue).unwrap_or(false),

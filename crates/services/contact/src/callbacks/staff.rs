@@ -10,15 +10,15 @@ use proto_internal::raft::v1::ForwardCall;
 
 use crate::callbacks::lifecycle::OPEN_PREFIX;
 use crate::callbacks::stored::Callback;
-use crate::callbacks::v1;
+use crate::callbacks::{Callbacks, v1};
 
 const PAGE: PageLimits = PageLimits { default: 500, max: 500 };
 /// Maximum number of pages that are read from one cell for a supervisor who sees few callbacks.
 const PAGES_MAX: usize = 40;
 
-kit::declare_handlers!(|context: &ServiceContext, request, call| {
-    v1::GetCallbackRequest => get(context, request, call).await,
-    v1::ListCallbacksRequest => list(context, request, call).await,
+kit::declare_handlers!(|service: &Callbacks, request, call| {
+    v1::GetCallbackRequest => get(&service.context, request, call).await,
+    v1::ListCallbacksRequest => list(&service.context, request, call).await,
 });
 
 async fn get(

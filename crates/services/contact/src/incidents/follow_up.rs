@@ -6,11 +6,9 @@
 
 use std::sync::Arc;
 
+use channels::{OutboxMail, OutboxMessage, Purpose};
 use kit::wording::locales;
-use kit::{
-    Address, DAY_MS, Entity as _, Job, Next, OutboxMail, OutboxMessage, Purpose, Scan, Stored,
-    Transaction,
-};
+use kit::{Address, DAY_MS, Entity as _, Job, Next, Scan, Stored, Transaction};
 use proto_api::v1::Refusal;
 
 use crate::incidents::affected::identity_key;
@@ -120,7 +118,7 @@ impl SendJob {
         own: &Address,
         language: &str,
     ) -> Result<(Vec<Address>, String), Refusal> {
-        let profile = self.0.context.links.customers.get()?.find(own).await?.unwrap_or_default();
+        let profile = self.0.customers.find(own).await?.unwrap_or_default();
         let language = if language.is_empty() { profile.language } else { language.to_owned() };
         Ok(([own.clone()].into_iter().chain(profile.verified).collect(), language))
     }
@@ -145,7 +143,7 @@ impl SendJob {
         writes: &mut Transaction,
     ) -> Result<Option<Affected>, Refusal> {
         let store = &self.0.context.store;
-        let channels = self.0.context.links.channels.get()?;
+        let channels = &self.0.channels;
         let own = Address { account: found.account.clone(), customer: found.customer.clone() };
         let (addresses, language) = self.addresses(&own, &found.language).await?;
         let mut reachable = addresses.clone();

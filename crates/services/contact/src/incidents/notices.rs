@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use channels::ChannelInfo;
 use kit::wording::locales;
-use kit::{CONTROL_GROUP, ChannelInfo, DAY_MS, Incidents};
+use kit::{CONTROL_GROUP, DAY_MS};
 use ports::requests::access::customer_access::CustomerAccess;
 use ports::requests::errors::exhausted;
 use prost::Message as _;
@@ -161,7 +162,7 @@ fn build_view(service: &Service) -> Result<View, Refusal> {
 }
 
 pub(crate) fn channel_info(service: &Service, account: &str) -> Option<ChannelInfo> {
-    service.context.links.channels.get().ok()?.info(account)
+    service.channels.info(account)
 }
 
 /// Renders an incident's notice.
@@ -282,22 +283,25 @@ async fn wait(
     }
 }
 
-impl Incidents for Service {
-    fn offers_callback(&self, account: &str, queue: &str) -> bool {
+impl Service {
+    /// Returns true if a playbook offers callbacks to this account or queue. `queue` may be empty.
+    pub fn offers_callback(&self, account: &str, queue: &str) -> bool {
         let view = self.board.view();
         let mut playbooks =
             (view.covering(account, queue)).flat_map(|shown| &shown.record.playbook);
         playbooks.any(|playbook| playbook.offer_callbacks)
     }
 
-    fn announcement_uri(&self, account: &str) -> Option<String> {
+    /// Returns the SIP URI to which this account's calls are redirected, if there is one.
+    pub fn announcement_uri(&self, account: &str) -> Option<String> {
         let view = self.board.view();
         let mut notices = (view.covering(account, "")).filter_map(|shown| shown.record.notice());
         let notice = notices.find(|notice| !notice.announcement_uri.is_empty())?;
         Some(notice.announcement_uri.clone())
     }
 
-    fn spoken_notice(&self, account: &str, language: &str) -> Option<String> {
+    /// Returns what to tell this account's callers, if its customers are shown a notice.
+    pub fn spoken_notice(&self, account: &str, language: &str) -> Option<String> {
         let view = self.board.view();
         let language = locales::closest(language);
         let notice = view.covering(account, "").find_map(|shown| shown.notices.get(language))?;

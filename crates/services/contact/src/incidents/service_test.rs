@@ -1,25 +1,26 @@
-//! Tests of `IncidentService`, on in-memory stores with a fake engine and fake channels.
+//! Tests of `IncidentService`, on in-memory stores with a fake engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::testing::{FixedStaff, MemoryChannels, put_with_former_period, set_retention};
-use kit::{
-    Address, ChannelInfo, ClusterNode, CustomerProfile, Customers, DAY_MS, DataSubject, Event,
-    Retention, Snapshot,
-};
+use channels::ChannelInfo;
+use customers::CustomerProfile;
+use kit::testing::{FixedStaff, put_with_former_period, set_retention};
+use kit::{Address, ClusterNode, DAY_MS, DataSubject, Event, Retention, Snapshot};
 use parking_lot::Mutex;
 use ports::RecordReplica as _;
 use ports::requests::errors::refusal;
 use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
 use proto_api::v1 as engine;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
+use proto_api::v1::{ErrorReason, Principal, Role};
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node};
+use tickets::testing::Neighbors;
 use tokio::time::{Instant, sleep};
 use types::routing_config::{Pool, Requirement};
 
+use crate::Incidents;
 use crate::incidents::stored::{Affected, EntryRecord, IncidentRecord, ReinforcementRecord};
 use crate::incidents::texts::Texts;
 use crate::incidents::v1::*;
@@ -45,14 +46,13 @@ fn address(account: &str, customer: &str) -> Address {
     Address { account: account.to_owned(), customer: customer.to_owned() }
 }
 
-/// Knows one person, who is `zoe` on the web and `zoe@` by email.
-#[async_trait::async_trait]
-impl Customers for Fake {
-    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let mut verified = vec![address("web-us", "zoe"), address("mail-us", "zoe@")];
-        verified.retain(|other| other != identity);
-        Ok((verified.len() == 1)
-            .then(|| CustomerProfile { verified, ..CustomerProfile::default() }))
+fn mailbox(account: &str) -> ChannelInfo {
+    ChannelInfo {
+        display_name: account.to_uppercase(),
+        hotline: "555".to_owned(),
+        is_email: true,
+        fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
+        ..ChannelInfo::default()
     }
 }
 
@@ -113,7 +113,8 @@ fn declare_queues(handlers: &mut Handlers<Arc<Fake>>) {
 struct Fixture {
     node: TestNode,
     fake: Arc<Fake>,
-    channels: Arc<MemoryChannels>,
+    lower: Neighbors,
+    service: Arc<Incidents>,
 }
 
 deref_to_node!(Fixture);
@@ -129,33 +130,28 @@ impl Fixture {
                 vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
         });
         let fake = Arc::new(Fake(Mutex::default()));
-        let channels = Arc::<MemoryChannels>::default();
+        let lower =
+            Neighbors::start(&node.context, &mut node.registry, &node.memory, Arc::new(STAFF));
         for account in ["mail-us", "mail-de"] {
-            let mailbox = ChannelInfo {
-                display_name: account.to_uppercase(),
-                hotline: "555".to_owned(),
-                is_email: true,
-                fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
-                ..ChannelInfo::default()
-            };
-            channels.accounts.lock().insert(account.to_owned(), mailbox);
+            lower.add_account(account, mailbox(account));
         }
-        provide!(node, channels, [channels]);
-        provide!(node, fake, [customers]);
-        crate::incidents::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let verified = vec![address("web-us", "zoe"), address("mail-us", "zoe@")];
+        lower.add_profile(&CustomerProfile { verified, ..CustomerProfile::default() });
+
+        let deps = crate::testing::deps(&node.context, &mut node.registry, &lower, Arc::new(STAFF));
+        let service = crate::incidents::register(&node.context, &mut node.registry, &deps);
         node.start_runner();
         node.serve_engine(&[declare_conversations, declare_queues], fake.clone());
-        Self { node, fake, channels }
+        Self { node, fake, lower, service }
     }
 
     fn take_down(&self, account: &str) {
-        self.channels.accounts.lock().get_mut(account).unwrap().is_down = true;
+        self.lower.add_account(account, ChannelInfo { is_down: true, ..mailbox(account) });
     }
 
     /// Returns the customers who have a message in the outbox, sorted.
     fn recipients(&self) -> Vec<String> {
-        let outbox = self.memory.outbox();
-        let mut recipients = Vec::from_iter(outbox.into_iter().map(|message| message.to));
+        let mut recipients = self.lower.outbox_recipients();
         recipients.sort();
         recipients
     }
@@ -518,8 +514,8 @@ async fn undo_spares_the_overrides_of_supervisors_and_other_incidents() {
     (fixture.fake.0.lock().pauses).insert("city-zh".to_owned(), paused_by("sue", "drill"));
     let first = fixture.open(with_playbook()).await;
     let second = fixture.open(with_playbook()).await;
-    let link = fixture.context.links.incidents.get().unwrap();
-    assert!(link.offers_callback("web-us", QUEUE) && !link.offers_callback("web-us", ""));
+    let service = &fixture.service;
+    assert!(service.offers_callback("web-us", QUEUE) && !service.offers_callback("web-us", ""));
     fixture.resolve(&first).await;
     assert_eq!((fixture.paused().len(), fixture.reinforcements()), (2, [1, 1]));
     fixture.memory.groups[2].set_quorum(false);
@@ -618,8 +614,8 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     assert_eq!(fixture.refused(follow_up).await, ErrorReason::AlreadyExists);
     fixture.run_for(15).await;
     assert_eq!(fixture.recipients(), ["max@", "zoe@"]);
-    let message = fixture.memory.outbox().remove(0);
-    assert_eq!((&*message.subject, &*message.text), ("About your recent request", "Sorry"));
+    let message = fixture.lower.outbox().remove(0);
+    assert_eq!((&*message.mail.subject, &*message.text), ("About your recent request", "Sorry"));
     let ann = ("ann".to_owned(), FollowUpState::Unreachable);
     assert!(fixture.affected().await.contains(&ann));
     let incident_id = "INC-1".to_owned();
@@ -682,7 +678,7 @@ async fn affected_customer_is_exported_and_erased() {
     let fixture = Fixture::start();
     fixture.wait("c2-1", "web-us", "ann");
     fixture.open(details(QUEUE)).await;
-    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: address("web-us", "ann"), conversation_ids: Vec::new() };
     assert_eq!(data.export(&subject).await.unwrap()[0].1["incidentId"], "INC-1");
     data.erase(&subject).await.unwrap();

@@ -2,13 +2,14 @@
 //!
 //! Invariant: each resolution of a ticket has at most one invitation, and one survey.
 
+use channels::{OutboxMessage, Purpose};
 use kit::wording::locales;
 use kit::{
-    DAY_MS, DataClass, Entity as _, HOUR_MS, OutboxMessage, Purpose, TicketSummary, Transaction,
-    contended, has_ended, is_built_in,
+    DAY_MS, DataClass, Entity as _, HOUR_MS, Transaction, contended, has_ended, is_built_in,
 };
 use ports::requests::errors::is_transient;
 use proto_api::v1::{ConversationSummary, Refusal};
+use tickets::TicketSummary;
 
 use crate::surveys::model::{self, OPEN_MS};
 use crate::surveys::stored::{QuietPeriod, Step, Survey, Task};
@@ -55,7 +56,7 @@ impl Surveys {
         if !model::is_ticket(&survey.id) {
             return Ok(false);
         }
-        let ticket = self.context.links.tickets.get()?.get(&survey.id).await?;
+        let ticket = self.tickets.get(&survey.id).await?;
         Ok(ticket.is_some_and(|ticket| ticket.resolved_wall_ms > survey.resolved_wall_ms))
     }
 
@@ -64,7 +65,7 @@ impl Surveys {
         if !model::is_ticket(&survey.id) || survey.is_answered() {
             return Ok(false);
         }
-        match self.context.links.tickets.get()?.get(&survey.id).await? {
+        match self.tickets.get(&survey.id).await? {
             Some(ticket) if ticket.resolved_wall_ms == survey.resolved_wall_ms => {
                 self.is_rated(&survey.id, &ticket).await
             }
@@ -74,7 +75,7 @@ impl Surveys {
 
     /// Returns true if the customer should be asked for a survey that has no answer yet.
     pub(crate) async fn is_due(&self, survey_id: &str) -> Result<bool, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = &self.tickets;
         let is_about_ticket = model::is_ticket(survey_id);
         let ticket_id = if is_about_ticket {
             Some(survey_id.to_owned())
@@ -98,7 +99,7 @@ impl Surveys {
         let id = &task.survey_id;
         let mut writes = Transaction::default();
         let stored = self.context.store.get::<Survey>(cell, id).await?;
-        let ticket = self.context.links.tickets.get()?.get(id).await?;
+        let ticket = self.tickets.get(id).await?;
         let Some(ticket) = ticket.filter(has_survey) else {
             return Ok(writes);
         };
@@ -201,7 +202,7 @@ impl Surveys {
         message.text = locales::format(language, "server.surveys.invitation", &[("url", &url)]);
         message.mail.subject = locales::format(language, "server.surveys.subject", &[("id", id)]);
         message.credential = Some(link::credential(cell, id));
-        self.context.links.channels.get()?.enqueue(&mut writes, &message);
+        self.channels.enqueue(&mut writes, &message);
         writes.update(&read, &Survey { is_invited: true, ..survey.clone() });
         Ok(writes)
     }
@@ -216,7 +217,7 @@ impl Surveys {
             let language = &message.language;
             message.text = locales::text(language, "server.surveys.thanks").to_owned();
             message.mail.subject = locales::text(language, "server.surveys.thanksSubject").into();
-            self.context.links.channels.get()?.enqueue(&mut writes, &message);
+            self.channels.enqueue(&mut writes, &message);
             // The message must not outlast an erasure.
             writes.require_unchanged(&read);
         }
@@ -228,7 +229,7 @@ impl Surveys {
         let customer = survey.address();
         let mut language = survey.language.clone();
         if language.is_empty() {
-            let customers = self.context.links.customers.get()?;
+            let customers = &self.customers;
             language = customers.find(&customer).await?.unwrap_or_default().language;
         }
         Ok(OutboxMessage {

@@ -3,13 +3,11 @@
 //! Invariant: each question is answered at most once. A survey therefore changes at most five
 //! times, and its overall score has its consequences exactly once.
 
-use kit::{
-    Address, DAY_MS, DataClass, Event, MINUTE_MS, RetryPolicy, SATISFIED_SCORE_MIN, Transaction,
-    not_allowed,
-};
+use kit::{Address, DAY_MS, DataClass, Event, MINUTE_MS, RetryPolicy, Transaction, not_allowed};
 use ports::requests::errors::{RefusalExt as _, field_invalid, refusal};
 use ports::requests::{CONTROL_GROUP, validate};
 use proto_api::v1::{ErrorReason, Refusal};
+use reports::SATISFIED_SCORE_MIN;
 use types::text::is_blank;
 
 use crate::surveys::stored::{Handover, QuietPeriod, Settings, Step, Survey, Task};

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use kit::{
-    Answers, Entity as _, Merged, Order, Run, SATISFIED_SCORE_MIN, Scan, agent_profile, ask_groups,
-    merged_page, principal, scan_below,
+    Answers, Entity as _, Merged, Order, Run, Scan, agent_profile, ask_groups, merged_page,
+    principal, scan_below,
 };
 use ports::requests::limits::PageLimits;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use reports::SATISFIED_SCORE_MIN;
 use types::routing_config::RoutingConfig;
 
 use crate::surveys::model::{self, ANSWERED, STARTED};

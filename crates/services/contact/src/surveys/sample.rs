@@ -1,8 +1,9 @@
 //! The surveys of the sample history, with which this service counts the same ratings as the reports.
 
-use kit::{Entity as _, Order, SampleRating, SampleSurveys, Scan, Transaction};
+use kit::{Entity as _, Order, Scan, Transaction};
 use proto_api::v1::Refusal;
 use records::Query;
+use reports::{SampleRating, SampleSurveys};
 
 use crate::surveys::Surveys;
 use crate::surveys::stored::Survey;

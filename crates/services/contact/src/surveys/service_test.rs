@@ -1,23 +1,24 @@
-//! Tests of `SurveyService`, with a fake engine, fake tickets and a fake channel.
+//! Tests of `SurveyService`, with a fake engine.
 
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
+use channels::ChannelInfo;
 use kit::redaction::Secrets;
-use kit::testing::{FixedStaff, MemoryChannels, MemoryTickets};
-use kit::{
-    Address, ChannelInfo, ConversationPrivacy, DAY_MS, DataSubject, Event, NewTicket, Redaction,
-    TicketSummary, Transaction,
-};
+use kit::testing::FixedStaff;
+use kit::{Address, ConversationPrivacy, DAY_MS, DataSubject, Event, Redaction, Transaction};
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use ports::RecordReplica as _;
-use ports::requests::errors::{quorum_lost, refusal};
+use ports::requests::errors::refusal;
 use ports::requests::methods::Handlers;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
-use service_testkit::{SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node};
+use tickets::TicketSummary;
+use tickets::testing::Neighbors;
+use tickets::v1::{Ticket, TicketSource, UpdateTicketRequest};
 
 use crate::surveys::invitations::{INVITATION_DELAY_MS, UNDO_MS};
 use crate::surveys::model::OPEN_MS;
@@ -39,8 +40,7 @@ struct State {
     is_archived: bool,
 }
 
-#[derive(Default)]
-struct World(Mutex<State>);
+struct World(Mutex<State>, Neighbors);
 
 impl State {
     fn rate(&mut self, request: &api::RateRequest) -> Result<api::RateResponse, Refusal> {
@@ -56,6 +56,10 @@ impl State {
 }
 
 fn engine(handlers: &mut Handlers<Arc<World>>) {
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|world, request, _| {
+        Box::pin(ready(world.1.transcript(&request.conversation_id)))
+    });
+    handlers.add::<UpdateTicketRequest>(|world, _, call| Box::pin(world.1.update(call)));
     handlers.add::<api::GetConversationRequest>(|world, request, _| {
         let state = world.0.lock();
         let found = state.conversations.get(&request.conversation_id);
@@ -73,7 +77,7 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
 struct Fixture {
     node: TestNode,
     world: Arc<World>,
-    tickets: Arc<MemoryTickets>,
+    lower: Neighbors,
 }
 
 deref_to_node!(Fixture);
@@ -90,17 +94,23 @@ impl Fixture {
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.clock.advance_ms(DAY_MS);
-        let world = Arc::<World>::default();
-        let tickets = Arc::<MemoryTickets>::default();
-        let channels = Arc::<MemoryChannels>::default();
-        let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
-        channels.accounts.lock().insert(ACCOUNT.to_owned(), mailbox);
-        provide!(node, tickets, [tickets]);
-        provide!(node, channels, [channels]);
-        crate::surveys::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let lower =
+            Neighbors::start(&node.context, &mut node.registry, &node.memory, Arc::new(STAFF));
+        lower.add_account(ACCOUNT, ChannelInfo { is_email: true, ..ChannelInfo::default() });
+        let deps = crate::testing::deps(&node.context, &mut node.registry, &lower, Arc::new(STAFF));
+        crate::surveys::register(&node.context, &mut node.registry, &deps);
+
+        let world = Arc::new(World(Mutex::default(), lower.clone()));
         node.serve_engine(&[engine], world.clone());
         node.start_runner();
-        Self { node, world, tickets }
+        Self { node, world, lower }
+    }
+
+    /// Returns the tickets that bad scores have created.
+    fn follow_ups(&self) -> Vec<Ticket> {
+        let mut tickets = self.lower.all_tickets();
+        tickets.retain(|ticket| ticket.source() == TicketSource::Survey);
+        tickets
     }
 
     async fn call<R: Rpc>(
@@ -154,7 +164,7 @@ impl Fixture {
             ..TicketSummary::default()
         };
         change(&mut ticket);
-        self.tickets.0.lock().tickets.insert(id.to_owned(), ticket);
+        self.lower.add_ticket(id, &ticket);
     }
 
     async fn resolve(&self, id: &str) {
@@ -239,7 +249,7 @@ async fn survey_is_completed_in_steps_for_fourteen_days_and_its_score_reaches_th
     fixture.pass(1).await;
     let late = fixture.answer("c1-1", answers([0, 5], "")).await;
     assert_eq!(late, Err(ErrorReason::NotAllowed));
-    assert!(fixture.tickets.0.lock().created.is_empty() && fixture.memory.outbox().is_empty());
+    assert!(fixture.follow_ups().is_empty() && fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -322,7 +332,7 @@ async fn rating_without_a_reply_and_its_follow_up_go_to_the_last_agent_and_their
     fixture.emit("conversation.rated", "c1-1", "score").await;
     let scored = "c1-1 about=conversation queue=triage account=web-de site=fra agent=zed score=1";
     assert_eq!(fixture.scored(), [scored]);
-    assert_eq!(fixture.tickets.0.lock().created[0].queue, "triage");
+    assert_eq!(fixture.follow_ups()[0].queue, "triage");
 }
 
 #[tokio::test(start_paused = true)]
@@ -407,19 +417,24 @@ async fn bad_rating_in_the_engine_creates_one_follow_up_that_receives_a_late_com
     let rate =
         api::RateRequest { conversation_id: "c1-1".to_owned(), score: 2, ..Default::default() };
     fixture.world.0.lock().rate(&rate).unwrap();
-    fixture.tickets.0.lock().refusal = Some(quorum_lost());
+
+    // The customer's cell cannot take the ticket at first.
+    fixture.cluster.place_accounts(ACCOUNT, &[2]);
+    fixture.memory.groups[2].set_quorum(false);
     fixture.emit("conversation.rated", "c1-1", "score").await;
-    fixture.tickets.0.lock().refusal = None;
+    assert_eq!(fixture.follow_ups(), []);
+    fixture.memory.groups[2].set_quorum(true);
     fixture.pass(1_000).await;
-    assert_eq!(fixture.tickets.0.lock().created[0].conversation_id, "c1-1");
+    assert_eq!(fixture.follow_ups()[0].conversation_ids, ["c1-1"]);
 
     for given in [answers([2, 1], ""), answers([0, 0], "Ask @mia")] {
         assert!(fixture.answer("c1-1", given).await.unwrap().follow_up);
         fixture.emit("conversation.rated", "c1-1", "score").await;
     }
-    let state = fixture.tickets.0.lock();
-    assert_eq!((state.created.len(), state.comments.len()), (1, 1));
-    assert!(state.comments[0].ends_with("Ask ＠mia"));
+    let [ticket] = <[Ticket; 1]>::try_from(fixture.follow_ups()).unwrap();
+    let [_description, comment] =
+        <[String; 2]>::try_from(fixture.lower.notes(&ticket.ticket_id)).unwrap();
+    assert!(comment.ends_with("Ask ＠mia"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -435,9 +450,9 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
     fixture.resolve("T1-41").await;
     fixture.pass(DELAY_MS - 1).await;
     fixture.pass(1).await;
-    let sent = fixture.memory.outbox();
+    let sent = fixture.lower.outbox();
     assert_eq!(sent.len(), 1);
-    assert_eq!(sent[0].subject, "Wie zufrieden waren Sie? (Ticket T1-40)");
+    assert_eq!(sent[0].mail.subject, "Wie zufrieden waren Sie? (Ticket T1-40)");
     let (text, token) = sent[0].text.split_once("/survey#").unwrap();
     assert!(text.starts_with("Wie zufrieden") && text.ends_with("https://fra.example.com"));
 
@@ -456,12 +471,12 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
     }
     fixture.pass(0).await;
     fixture.pass(DAY_MS).await;
-    let sent = fixture.memory.outbox();
+    let sent = fixture.lower.outbox();
     assert!(sent.len() == 2 && sent[1].text.starts_with("Vielen Dank"));
 
     fixture.resolve("T1-42").await;
     fixture.pass(DELAY_MS).await;
-    let third = fixture.memory.outbox().remove(2).text;
+    let third = fixture.lower.outbox().remove(2).text;
     fixture.context.revoke_credential(&crate::surveys::link::credential(1, "T1-42")).await.unwrap();
     let revoked = fixture.call(None, answer(third.split_once('#').unwrap().1)).await;
     assert_eq!(revoked, Err(ErrorReason::TokenExpired));
@@ -477,7 +492,7 @@ async fn ticket_has_one_invitation_however_often_it_is_resolved() {
     for _ in 0..2 {
         fixture.resolve(TICKET).await;
         fixture.pass(3 * DAY_MS).await;
-        assert_eq!(fixture.memory.outbox().len(), 1);
+        assert_eq!(fixture.lower.outbox().len(), 1);
     }
 }
 
@@ -492,7 +507,7 @@ async fn no_invitation_follows_an_ended_conversation_doubtful_mail_or_an_undone_
     fixture.pass(UNDO_MS).await;
     fixture.put_ticket(TICKET, |ticket| ticket.is_resolved = false);
     fixture.pass(3 * DAY_MS).await;
-    assert!(fixture.memory.outbox().is_empty());
+    assert!(fixture.lower.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -525,11 +540,12 @@ async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_custo
     fixture.resolve(TICKET).await;
     fixture.answer(TICKET, given).await.unwrap();
     fixture.resolve(TICKET).await;
-    let [ticket] = <[NewTicket; 1]>::try_from(fixture.tickets.0.lock().created.clone()).unwrap();
-    assert!(ticket.description.ends_with("Too slow") && ticket.conversation_id.is_empty());
+    let [ticket] = <[Ticket; 1]>::try_from(fixture.follow_ups()).unwrap();
+    assert!(fixture.lower.notes(&ticket.ticket_id)[0].ends_with("Too slow"));
+    assert!(ticket.conversation_ids.is_empty());
 
-    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
-    let subject = DataSubject { identity: ticket.customer, ..DataSubject::default() };
+    let data = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject { identity: ticket.identity(), ..DataSubject::default() };
     let exported = data.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["comment"], "Too slow");
     data.erase(&subject).await.unwrap();
@@ -597,7 +613,7 @@ impl ConversationPrivacy for PrivateTickets {
 async fn score_of_a_private_ticket_counts_only_in_totals() {
     let fixture = Fixture::start();
     let tickets: Arc<dyn ConversationPrivacy> = Arc::new(PrivateTickets);
-    fixture.context.links.conversation_privacy.set(&tickets);
+    fixture.context.privacy.set(&tickets);
     fixture.edit_routing(|routing| {
         let mut queues = routing.queues.iter_mut();
         let (_, other) = queues.find(|(name, _)| name.as_str() == "city-zh").unwrap();
@@ -639,7 +655,7 @@ async fn redaction_of_a_ticket_or_of_its_follow_up_reaches_the_comment() {
     }
     fixture.context.store.commit(1, writes).await.unwrap();
 
-    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity, ..DataSubject::default() };
     let redaction = Redaction {
         secrets: Secrets::new(&["4711".to_owned()]),
@@ -702,8 +718,7 @@ async fn each_resolution_is_rated_once_and_has_its_own_follow_up() {
         assert_eq!(again, Err(ErrorReason::NotAllowed));
         fixture.pass(3 * DAY_MS).await;
     }
-    assert_eq!(fixture.memory.outbox().len(), 2);
+    assert_eq!(fixture.lower.outbox().len(), 2);
     assert_eq!(fixture.in_period(0, 0).await, format!("{TICKET} {TICKET}"));
-    let follow_ups = fixture.tickets.0.lock().created.clone();
-    assert_ne!(follow_ups[0].key, follow_ups[1].key);
+    assert_eq!(fixture.follow_ups().len(), 2);
 }

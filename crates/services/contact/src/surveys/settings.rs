@@ -66,7 +66,7 @@ async fn set(
     let context = &service.context;
     service.context.channel_account(account)?;
     let given = request.settings.unwrap_or_default();
-    if given.invitations && context.links.channels.get()?.info(account).is_none() {
+    if given.invitations && service.channels.info(account).is_none() {
         let problem = "needs an account with an adapter; the widget asks its customers itself";
         return Err(field_invalid("settings.invitations", problem));
     }

@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use kit::{
-    FeedEvent, Job, NewTicket, Next, Registry, Snapshot, Stored, TicketOrigin, Transaction, Worker,
-};
+use kit::{FeedEvent, Job, Next, Registry, Snapshot, Stored, Transaction, Worker};
 use ports::requests::errors::is_permanent;
 use proto_api::v1::Refusal;
+use tickets::{NewTicket, TicketOrigin};
 
 use crate::surveys::Surveys;
 use crate::surveys::model::{self, HANDOVER_MS, RETRY};
@@ -178,16 +177,15 @@ impl Surveys {
                 subject: format!("Survey score {} of 5 for {}", survey.score, rated(&survey)),
                 description: follow_up_description(&survey),
             };
-            survey.follow_up_ticket_id = context.links.tickets.get()?.create(&ticket).await?;
+            survey.follow_up_ticket_id = self.tickets.create(&ticket).await?;
             writes.update(&read, &survey).use_reserve();
         }
         if survey.is_comment_late {
             let text = quoted_comment(&survey);
-            let tickets = context.links.tickets.get()?;
             let ticket_id = &survey.follow_up_ticket_id;
             let request_id = format!("survey/{ticket_id}");
             // A ticket that is merged or deleted takes no comment. The list of surveys still has it.
-            match tickets.comment(&request_id, ticket_id, &text).await {
+            match self.tickets.comment(&request_id, ticket_id, &text).await {
                 Err(refused) if !is_permanent(&refused) => return Err(refused),
                 _ => {}
             }

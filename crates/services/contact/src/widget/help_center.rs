@@ -1,12 +1,23 @@
 //! Chooses the widget that the help center uses.
 
 use kit::wording::locales;
-use kit::{HelpWidget, HelpWidgets};
 
 use crate::widget::Widgets;
 
-impl HelpWidgets for Widgets {
-    fn for_help_center(&self, language: &str) -> Option<HelpWidget> {
+/// The widget whose look the help center has, and whose channel account receives its contact form.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HelpWidget {
+    /// The channel account.
+    pub account: String,
+    /// The company's name in the requested language, or else in English. May be empty.
+    pub title: String,
+    /// The logo as a `data:` URL of a raster image. May be empty.
+    pub logo: String,
+}
+
+impl Widgets {
+    /// Returns `None` if no enabled widget accepts anonymous visitors.
+    pub fn for_help_center(&self, language: &str) -> Option<HelpWidget> {
         let config = self.routing_config.borrow().as_ref()?.config.clone();
         let candidates = config.channel_accounts.iter().filter_map(|(id, account)| {
             let channel = config.channels.get(&account.channel)?;

@@ -1,6 +1,7 @@
 //! The mailbox that an admin has chosen to send a widget's answers, and whether one must be chosen.
 
-use kit::{MailboxChoices, SendingMailbox, require};
+use channels::{MailboxChoices, SendingMailbox};
+use kit::require;
 use ports::ProblemSource;
 use proto_api::v1::Refusal;
 
@@ -39,12 +40,12 @@ impl ProblemSource for Widgets {
 impl Widgets {
     /// Returns the mailboxes that can send an account's answers.
     pub(crate) fn mailboxes(&self, account: &str) -> Result<Vec<String>, Refusal> {
-        Ok(self.context.links.channels.get()?.mailboxes_beside(account))
+        Ok(self.channels.mailboxes_beside(account))
     }
 
     /// Returns true if several mailboxes could send an account's answers, and nothing decides.
     pub(crate) fn needs_mailbox(&self, account: &str) -> Result<bool, Refusal> {
-        Ok(self.context.links.channels.get()?.mailbox_for(account, "") == SendingMailbox::Undecided)
+        Ok(self.channels.mailbox_for(account, "") == SendingMailbox::Undecided)
     }
 
     /// Checks a new choice. The stored one passes, so that a removed mailbox blocks no other change.

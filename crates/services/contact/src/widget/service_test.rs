@@ -5,20 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kit::redaction::Secrets;
-use kit::testing::{MemoryChannels, MemoryTickets};
-use kit::{
-    Channels, DataSubject, Entity as _, HelpWidgets as _, Order, PersonalData as _, Redaction,
-    Scan, Tickets, Transaction,
-};
+use kit::testing::FixedStaff;
+use kit::{DataSubject, Entity as _, Order, PersonalData as _, Redaction, Scan, Transaction};
 use ports::Consents as _;
 use ports::requests::errors::{quorum_lost, refusal};
 use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Refusal, Role};
-use service_testkit::{SAMPLE_ROUTING, TestNode, parse_routing, root_as};
-use tokio::sync::watch;
-use types::ids::RoutingConfigVersion;
-use types::routing_config::VersionedRoutingConfig;
+use service_testkit::{SAMPLE_ROUTING, TestNode, root_as};
+use tickets::testing::Neighbors;
 use types::version::{FIRST_VERSION, VERSION_11};
 
 use crate::widget::availability::with_default_title;
@@ -33,7 +28,6 @@ const OWN: &str = "c1-1";
 struct Fixture {
     node: TestNode,
     widgets: Arc<Widgets>,
-    _links: (Arc<dyn Channels>, Arc<dyn Tickets>),
 }
 
 /// Declares an engine that lists the queues once, and then loses its quorum.
@@ -52,6 +46,17 @@ fn engine(handlers: &mut Handlers<AtomicUsize>) {
             Ok(found)
         })
     });
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|_, request, _| {
+        let conversation = Some(api::ConversationSummary {
+            conversation_id: request.conversation_id.clone(),
+            account: ACCOUNT.to_owned(),
+            customer: "jo".to_owned(),
+            ..Default::default()
+        });
+        Box::pin(async {
+            Ok(api::SupervisorServiceGetTranscriptResponse { conversation, ..Default::default() })
+        })
+    });
     handlers.add::<api::GetConversationRequest>(|_, request, _| {
         Box::pin(async {
             let conversation = Some(read(&request.conversation_id).await?);
@@ -67,19 +72,14 @@ async fn read<R: Default>(id: &str) -> Result<R, Refusal> {
 
 impl Fixture {
     fn new() -> Self {
-        let mut node = TestNode::default();
-        let config = parse_routing(SAMPLE_ROUTING);
-        let (_, configs) = watch::channel(Some(VersionedRoutingConfig {
-            version: RoutingConfigVersion(1),
-            config: Arc::new(config),
-        }));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.serve_engine(&[engine], AtomicUsize::new(0));
-        let widgets = register(&node.context, &mut node.registry, configs);
-        let channels: Arc<dyn Channels> = Arc::new(MemoryChannels::default());
-        let tickets: Arc<dyn Tickets> = Arc::new(MemoryTickets::default());
-        node.context.links.channels.set(&channels);
-        node.context.links.tickets.set(&tickets);
-        Self { node, widgets, _links: (channels, tickets) }
+        let staff = Arc::new(FixedStaff(&[]));
+        let lower =
+            Neighbors::start(&node.context, &mut node.registry, &node.memory, staff.clone());
+        let deps = crate::testing::deps(&node.context, &mut node.registry, &lower, staff);
+        let widgets = register(&node.context, &mut node.registry, &deps);
+        Self { node, widgets }
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
@@ -286,7 +286,9 @@ async fn address_that_format_10_stored_is_found_before_and_after_it_is_indexed()
         writes.put(&Format10Visitor { conversation_id: format!("c1-{number}"), email });
     }
     context.store.commit(1, writes).await.unwrap();
-    let found = async || context.with_address::<Visitor>("jo1@example.com").await.unwrap().len();
+    let found = async || {
+        customers::with_address::<Visitor>(context, "jo1@example.com").await.unwrap().len()
+    };
     let indexed = async || {
         let scan = Scan::prefix(Visitor::KIND, Order::IndexKey, "");
         context.store.scan_values::<Visitor>(1, scan).await.unwrap().len()

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use customers::GivenAddress;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
-    Address, AddressHolder, AddressUse, DataSubject, Entity as _, GivenAddress, PersonalData,
-    Redaction, ServiceContext, Stored, Transaction, contended, locate_conversation,
+    Address, AddressHolder, AddressUse, DataSubject, Entity as _, PersonalData, Redaction,
+    ServiceContext, Stored, Transaction, contended, locate_conversation,
 };
 use ports::requests::errors::{field_invalid, internal, is_conversation_gone};
 use ports::requests::validate;
@@ -109,7 +110,7 @@ impl PersonalData for Widgets {
     /// The pre-chat form proves nothing about its address.
     async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
         let mut holders = Vec::new();
-        for (_, found) in self.context.with_address::<Visitor>(address).await? {
+        for (_, found) in customers::with_address::<Visitor>(&self.context, address).await? {
             let read = self.context.api.conversation_as_system(&found.value.conversation_id);
             let identity = match read.await {
                 Ok(conversation) => Address::of(&conversation),
@@ -122,7 +123,7 @@ impl PersonalData for Widgets {
     }
 
     async fn forget(&self, address: &str) -> Result<(), Refusal> {
-        for (cell, found) in self.context.with_address::<Visitor>(address).await? {
+        for (cell, found) in customers::with_address::<Visitor>(&self.context, address).await? {
             let mut writes = Transaction::default();
             writes.update(&found, &Visitor { email: String::new(), ..found.value.clone() });
             writes.use_reserve();
@@ -132,7 +133,7 @@ impl PersonalData for Widgets {
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
-        self.context.identify_addresses::<Visitor>(search).await
+        customers::identify_addresses::<Visitor>(&self.context, search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
@@ -189,9 +190,8 @@ pub(crate) async fn set(
         // Not every page of a site names the visitor.
         if !details.email.is_empty() && details.email != visitor.email {
             let sends_link = is_left_waiting(widgets, &conversation).await;
-            let tickets = context.links.tickets.get()?;
             let is_first = visitor.email.is_empty();
-            tickets.offer_address(&id, &details.email, is_first, sends_link, call).await?;
+            widgets.tickets.offer_address(&id, &details.email, is_first, sends_link, call).await?;
             visitor.email.clone_from(&details.email);
         }
         if let Some(form) = &details.form {
