@@ -49,7 +49,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 const SYSTEM: &str = "system";
 
 /// The service's state on one node. It describes the incidents from the local replica.
-pub struct Service {
+pub struct Incidents {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
     customers: Arc<Customers>,
@@ -62,7 +62,7 @@ pub(crate) fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     deps: &Deps,
-) -> Arc<Service> {
+) -> Arc<Incidents> {
     context.names_sites::<stored::IncidentRecord>(
         |incident, rename| {
             // Years of resolved incidents would not fit in the rename's transaction. They get the
@@ -81,7 +81,7 @@ pub(crate) fn register(
     );
     context.follows_reports::<stored::IncidentRecord>(|_| model::FORMER_DAYS, |_, _| {});
     context.follows_reports::<stored::Affected>(|_| affected::FORMER_DAYS, |_, _| {});
-    let service = Arc::new(Service {
+    let service = Arc::new(Incidents {
         context: context.clone(),
         staff: deps.staff.clone(),
         customers: deps.customers.clone(),
@@ -110,7 +110,7 @@ pub(crate) fn register(
 }
 
 /// Keeps what customers see of the incidents current, until `context` stops.
-pub(crate) fn keep_board_current(context: &ServiceContext, service: Arc<Service>) {
+pub(crate) fn keep_board_current(context: &ServiceContext, service: Arc<Incidents>) {
     let stop = context.stop.clone();
     let task = async move { stop.run_until_cancelled(notices::publish_changes(&service)).await };
     context.env.edge.spawn("incident notices", task).detach();
@@ -125,7 +125,7 @@ async fn with_leader_timeout<T>(
 }
 
 /// Reads channel health from the control group's feed, and conversations from the cells' feeds.
-struct Feed(Arc<Service>);
+struct Feed(Arc<Incidents>);
 
 impl kit::Worker for Feed {
     fn name(&self) -> &'static str {

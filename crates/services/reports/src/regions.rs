@@ -30,7 +30,7 @@ use crate::Reporting;
 kit::include_messages!("antiphon.regions", stored);
 
 /// The service's state on one node. It describes the customer regions from the local replica.
-pub struct Service {
+pub struct Regions {
     context: ServiceContext,
     reporting: Arc<Reporting>,
 }
@@ -40,7 +40,7 @@ pub(crate) fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     reporting: Arc<Reporting>,
-) -> Arc<Service> {
+) -> Arc<Regions> {
     context.names_sites::<stored::Profile>(
         |profile, rename| rename.apply([&mut profile.region]),
         |_, site| Some(format!("the customer region {site} has a profile: delete it")),
@@ -52,7 +52,7 @@ pub(crate) fn register(
         // They are history, and are shown only for a site or a profile that exists.
         |_, _| None,
     );
-    let service = Arc::new(Service { context: context.clone(), reporting });
+    let service = Arc::new(Regions { context: context.clone(), reporting });
     let holding = Arc::new(holding::Holding(service.clone()));
     registry.workers.push(holding.clone());
     registry.jobs.push(holding);

@@ -27,7 +27,7 @@ use ports::requests::errors::{
 use proto_api::v1::{Principal, Refusal, Role, SupervisorServiceGetTranscriptResponse};
 use tokio::time::timeout;
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::Policy;
 use crate::stored::TicketRecord;
@@ -64,7 +64,7 @@ pub(crate) fn require_may_choose_recipients(caller: &Principal) -> Result<(), Re
     Ok(())
 }
 
-impl Service {
+impl Tickets {
     /// Returns a ticket that the caller may see, and its cell.
     pub(crate) async fn visible(&self, id: &str, caller: &Principal) -> Result<Located, Refusal> {
         let (cell, found) = self.read(id).await?;
@@ -279,7 +279,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl ConversationPrivacy for Service {
+impl ConversationPrivacy for Tickets {
     async fn is_private_from(&self, caller: &Principal, id: &str) -> Result<bool, Refusal> {
         if id.starts_with('T') {
             return self.leads_to_private(id, caller).await;
@@ -292,7 +292,7 @@ impl ConversationPrivacy for Service {
 }
 
 #[async_trait::async_trait]
-impl CustomerRequests for Service {
+impl CustomerRequests for Tickets {
     async fn add_replies(
         &self,
         page: &mut SupervisorServiceGetTranscriptResponse,

@@ -40,7 +40,7 @@ use crate::stored::{EntryRecord, TicketRecord};
 use crate::threads::Located;
 use crate::v1::{self, TicketChannel, TicketStatus};
 use crate::views::list::{ENTRIES_PAGE, ENTRIES_PER_PAGE, PAGE, Selection};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListMyTicketsRequest => list(service, request, call).await,
@@ -96,7 +96,7 @@ fn show(record: &TicketRecord, caller: &Principal) -> v1::CustomerTicket {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the other identities with the same residency that are proven to be the same person.
     /// Their accounts may have been removed.
     pub(crate) async fn verified_identities(
@@ -222,7 +222,7 @@ impl Service {
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ListMyTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListMyTicketsResponse, Refusal> {
@@ -255,7 +255,7 @@ async fn list(
 }
 
 async fn get(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetMyTicketResponse, Refusal> {
@@ -285,7 +285,7 @@ async fn get(
 }
 
 async fn mark_read(
-    service: &Service,
+    service: &Tickets,
     request: &v1::MarkMyTicketReadRequest,
     call: &ForwardCall,
 ) -> Result<v1::MarkMyTicketReadResponse, Refusal> {
@@ -315,7 +315,7 @@ async fn mark_read(
 }
 
 async fn reply(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ReplyToMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::ReplyToMyTicketResponse, Refusal> {

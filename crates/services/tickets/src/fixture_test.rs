@@ -24,7 +24,7 @@ use types::routing_config::HoursConfig;
 use crate::conversation::engine_test::{Engine, declare_reads, declare_writes};
 use crate::edit::Actor;
 use crate::views::node_test::Node;
-use crate::{CallFacts, Calls, Service, Shared, v1};
+use crate::{CallFacts, Calls, Shared, Tickets, v1};
 
 /// The account that has the adapter of a messenger.
 pub(crate) const MESSENGER: &str = "wechat-cn";
@@ -256,7 +256,7 @@ impl Fixture {
     pub(crate) fn remove_account(&mut self, account: &'static str) {
         let mut context = self.service.context.clone();
         context.cluster = Arc::new(WithoutAccount(context.cluster.clone(), account));
-        self.service = Service::above(&self.node.lower, context, Arc::new(STAFF));
+        self.service = Tickets::above(&self.node.lower, context, Arc::new(STAFF));
     }
 
     pub(crate) async fn call_as<R: Rpc>(

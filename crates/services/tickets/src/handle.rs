@@ -11,7 +11,7 @@ use crate::model::entities::part_id;
 use crate::stored::{EntryRecord, Notification};
 use crate::threads::entry_of;
 use crate::v1::{self, TicketChannel};
-use crate::{CustomerAccess, Service, notifications};
+use crate::{CustomerAccess, Tickets, notifications};
 
 /// Why a service creates a ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub struct ChatMention<'a> {
     pub author_name: &'a str,
 }
 
-impl Service {
+impl Tickets {
     /// Returns the target for the first reply to an ordinary mail in a queue, in business time.
     pub fn reply_target_ms(&self, queue: &str) -> Result<u64, Refusal> {
         let policy = self.policy()?;

@@ -32,7 +32,7 @@ use ports::requests::shared_records::customer_records::identity_id;
 use proto_api::v1::{Attachment, Refusal};
 use tokio::sync::Semaphore;
 
-use crate::Service;
+use crate::Tickets;
 use crate::clock::sla::plan_import;
 use crate::import::imported::{
     ENTRIES_BYTES_MAX, KEY_BYTES, Timeline, comment, first_record, import_key, start_over,
@@ -85,7 +85,7 @@ fn about(file: &File, problem: &str) -> String {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the cell for a thread's new ticket.
     fn cell_of_thread(&self, thread: &Thread) -> Result<u32, Refusal> {
         let cluster = &self.context.cluster;
@@ -595,7 +595,7 @@ impl Batch<'_> {
 }
 
 #[async_trait::async_trait]
-impl Portable for Service {
+impl Portable for Tickets {
     async fn import(&self, items: &[Item], run: &dyn ImportRun) -> Result<Vec<Outcome>, Refusal> {
         let store = &self.context.store;
         let retention = store.settings::<Retention>(Retention::ID).await?.value;

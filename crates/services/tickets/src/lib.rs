@@ -106,10 +106,10 @@ mod store {
 pub use self::store::v1 as stored;
 
 /// The state of the handlers, the worker and the timers.
-type Shared = Arc<Service>;
+type Shared = Arc<Tickets>;
 
 /// The service's state on one node, and the handle through which other services use it.
-pub struct Service {
+pub struct Tickets {
     /// The phone calls, which the voice service binds.
     pub calls: LateBound<dyn Calls>,
     context: ServiceContext,
@@ -142,7 +142,7 @@ pub struct Deps {
 /// Adds the tickets, their search and the agents' desk to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -> Arc<Tickets> {
     let Deps { staff, cells, files, customers, channels } = deps;
-    let service = Arc::new(Service::new(context.clone(), staff, files, customers, channels));
+    let service = Arc::new(Tickets::new(context.clone(), staff, files, customers, channels));
     install(&service, registry);
     search::register(&service, cells);
     desk::register(context, registry, service.clone());
@@ -250,7 +250,7 @@ fn current_policy(
     })
 }
 
-impl Service {
+impl Tickets {
     fn new(
         context: ServiceContext,
         staff: Arc<dyn StaffDirectory>,

@@ -29,7 +29,7 @@ use crate::edit::{Actor, Edit};
 use crate::model::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
 use crate::model::policy::is_supervisor;
 use crate::stored::{Audience, EntryRecord, Notification};
-use crate::{ChatMention, Service, Shared, v1};
+use crate::{ChatMention, Shared, Tickets, v1};
 
 pub(crate) use self::digest::put;
 pub(crate) use sending::{Collector, DigestSender};
@@ -61,7 +61,7 @@ impl Edit<'_> {
 
 /// Returns the caller's newest notifications in one cell.
 async fn newest(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     caller: &Principal,
 ) -> Result<Vec<Stored<Notification>>, Refusal> {
@@ -91,7 +91,7 @@ async fn newest(
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketNotificationsResponse, Refusal> {
     let caller = principal(call)?;
@@ -113,7 +113,7 @@ async fn list(
 
 /// Marks the caller's notifications in one cell whose IDs start with `prefix`.
 async fn mark_in_cell(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     caller: &Principal,
     prefix: &str,
@@ -134,7 +134,7 @@ async fn mark_in_cell(
 }
 
 async fn mark_read(
-    service: &Service,
+    service: &Tickets,
     request: &v1::MarkTicketNotificationsReadRequest,
     call: &ForwardCall,
 ) -> Result<v1::MarkTicketNotificationsReadResponse, Refusal> {

@@ -681,7 +681,7 @@ async fn restart_skips_at_most_a_block_of_numbers() {
         assert_eq!(fixture.service.next_id(1).await.unwrap(), expected);
         fixture.pass(1).await;
     }
-    let restarted = crate::Service::above(
+    let restarted = crate::Tickets::above(
         &fixture.node.lower,
         fixture.context.clone(),
         fixture.service.staff.clone(),

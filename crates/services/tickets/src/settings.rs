@@ -13,7 +13,7 @@ use crate::model::policy::{Policy, is_supervisor};
 use crate::model::settings::SETTINGS_ID;
 use crate::stored::SettingsRecord;
 use crate::v1::{self, FieldKind, TicketConditions, TicketSettings};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const SETTINGS_BYTES_MAX: usize = 128 * 1024;
 
@@ -22,7 +22,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
     v1::SetTicketSettingsRequest => set(service, request, call).await,
 });
 
-pub(crate) async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
+pub(crate) async fn get(service: &Tickets) -> Result<v1::GetTicketSettingsResponse, Refusal> {
     let read = service.context.store.get_or_local::<SettingsRecord>(SETTINGS_ID).await?;
     let stored = Stored::or_defaults(read);
     let routing = service.context.cluster.routing_config();
@@ -45,7 +45,7 @@ pub(crate) async fn get(service: &Service) -> Result<v1::GetTicketSettingsRespon
 }
 
 async fn set(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetTicketSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetTicketSettingsResponse, Refusal> {

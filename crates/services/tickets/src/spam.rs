@@ -28,7 +28,7 @@ use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::{self, is_supervisor};
 use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
 use crate::v1::{self, Block, BlockKind, SpamBlock, TicketChannel, TicketStatus};
-use crate::{CustomerAccess, Service, Shared};
+use crate::{CustomerAccess, Shared, Tickets};
 
 const SENDER_BLOCK_MS: u64 = 30 * DAY_MS;
 /// Short, because a network can have many users, and they change.
@@ -136,7 +136,7 @@ fn entry_request_id(request_id: &str, cell: u32, block_id: &str) -> String {
     policy::hash(&[request_id, &cell.to_string(), block_id])
 }
 
-impl Service {
+impl Tickets {
     /// Adds the entry of a ticket in `cell`. An existing one is only extended.
     async fn block_sender(
         &self,
@@ -322,7 +322,7 @@ fn canonical_ids(given: &[String]) -> Result<Vec<String>, Refusal> {
 }
 
 async fn mark_all(
-    service: &Service,
+    service: &Tickets,
     request: &v1::MarkAsSpamRequest,
     call: &ForwardCall,
 ) -> Result<v1::MarkAsSpamResponse, Refusal> {
@@ -340,7 +340,7 @@ async fn mark_all(
 }
 
 async fn restore_all(
-    service: &Service,
+    service: &Tickets,
     request: &v1::RestoreFromSpamRequest,
     call: &ForwardCall,
 ) -> Result<v1::RestoreFromSpamResponse, Refusal> {

@@ -12,7 +12,7 @@ use ports::requests::errors::{RefusalExt as _, refusal};
 use ports::requests::limits;
 use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::model::check::SUBJECT_BYTES_MAX;
@@ -89,7 +89,7 @@ fn is_copied(mail: &EntryRecord, person: &Address) -> bool {
     unproven.is_some_and(|headers| headers.includes(&person.customer))
 }
 
-impl Service {
+impl Tickets {
     /// Returns a ticket if it exists, without an access check.
     pub(crate) async fn find(&self, id: &str) -> Result<Option<Located>, Refusal> {
         use ErrorReason::{FieldInvalid, NotFound};
@@ -330,7 +330,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl Threads for Service {
+impl Threads for Tickets {
     async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal> {
         match self.find(id).await? {
             Some(found) => {

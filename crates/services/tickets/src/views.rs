@@ -36,7 +36,7 @@ use crate::stored::{BacklogPart, BacklogQuery, CountQuery, ResidentSearch, Saved
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
 use crate::views::list::check_filter;
 use crate::views::saved_searches::search_of;
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const KIND: &str = "ticket_view";
 /// The owner of the shared views, and the start of their IDs.
@@ -118,11 +118,11 @@ pub(crate) fn owners(caller: &Principal) -> [String; 2] {
 /// A caller's views as far as this node has them in memory, without counts.
 pub(crate) struct LocalViews {
     pub(crate) views: Vec<TicketView>,
-    /// The searches that are left out until [`Service::load_words`] has read them.
+    /// The searches that are left out until [`Tickets::load_words`] has read them.
     pub(crate) unloaded: Vec<ResidentSearch>,
 }
 
-pub(crate) fn local(service: &Service, caller: &Principal) -> Result<LocalViews, Refusal> {
+pub(crate) fn local(service: &Tickets, caller: &Principal) -> Result<LocalViews, Refusal> {
     let records = service.context.store.local_control();
     let mut local = LocalViews { views: standard(), unloaded: Vec::new() };
     for owner in owners(caller) {
@@ -149,7 +149,7 @@ struct SavedView {
 
 impl SavedView {
     /// Returns the view with its words, or with placeholders if a recovery has lost them.
-    async fn load(&self, service: &Service) -> Result<TicketView, Refusal> {
+    async fn load(&self, service: &Tickets) -> Result<TicketView, Refusal> {
         let mut view = self.view.clone();
         if let Some(search) = &self.search
             && let Some(words) = service.load_words(search).await?
@@ -161,7 +161,7 @@ impl SavedView {
 }
 
 /// Returns the shared views and then the caller's own.
-async fn saved(service: &Service, caller: &Principal) -> Result<Vec<SavedView>, Refusal> {
+async fn saved(service: &Tickets, caller: &Principal) -> Result<Vec<SavedView>, Refusal> {
     let shared = service.context.store.get_or_local::<SavedViews>(SHARED);
     let own = own(caller);
     let (shared, own) =
@@ -179,7 +179,7 @@ async fn saved(service: &Service, caller: &Principal) -> Result<Vec<SavedView>, 
 
 /// Returns one of the caller's saved views.
 async fn find_saved(
-    service: &Service,
+    service: &Tickets,
     caller: &Principal,
     id: &str,
 ) -> Result<TicketView, Refusal> {
@@ -189,7 +189,7 @@ async fn find_saved(
 
 /// Returns the filter of one of the caller's views.
 pub(crate) async fn filter(
-    service: &Service,
+    service: &Tickets,
     caller: &Principal,
     id: &str,
 ) -> Result<TicketFilter, Refusal> {
@@ -201,7 +201,7 @@ pub(crate) async fn filter(
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketViewsResponse, Refusal> {
     let caller = principal(call)?;
@@ -236,7 +236,7 @@ async fn list(
 }
 
 /// Returns the current backlog of the cells that answer, and the names of the others.
-pub(crate) async fn ask_backlog(service: &Service) -> (Vec<BacklogPart>, Vec<String>) {
+pub(crate) async fn ask_backlog(service: &Tickets) -> (Vec<BacklogPart>, Vec<String>) {
     let ask = |cell| replica::ask_current(service, cell, Kind::Backlog(BacklogQuery {}));
     let answers = service.context.store.ask_cells(ask).await;
     let parts = answers.found.into_iter().flat_map(|answer| answer.backlog).collect();
@@ -244,7 +244,7 @@ pub(crate) async fn ask_backlog(service: &Service) -> (Vec<BacklogPart>, Vec<Str
 }
 
 async fn get_backlog(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetTicketBacklogRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketBacklogResponse, Refusal> {
@@ -275,7 +275,7 @@ fn owner_to_change(caller: &Principal, is_shared: bool) -> Result<String, Refusa
 
 /// Reads an owner's views for a change. The second value is the copy to change.
 async fn read_views(
-    service: &Service,
+    service: &Tickets,
     owner: &str,
 ) -> Result<(Option<Stored<SavedViews>>, SavedViews), Refusal> {
     let read = service.context.store.get::<SavedViews>(CONTROL_GROUP, owner).await?;
@@ -284,7 +284,7 @@ async fn read_views(
 }
 
 async fn save(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SaveTicketViewRequest,
     call: &ForwardCall,
 ) -> Result<v1::SaveTicketViewResponse, Refusal> {
@@ -341,7 +341,7 @@ async fn save(
 }
 
 async fn delete(
-    service: &Service,
+    service: &Tickets,
     request: &v1::DeleteTicketViewRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteTicketViewResponse, Refusal> {

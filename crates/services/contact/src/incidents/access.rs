@@ -6,7 +6,7 @@ use ports::requests::errors::{field_invalid, permission_denied};
 use proto_api::v1::{Principal, Refusal, Role};
 use types::ids::SiteId;
 
-use crate::incidents::Service;
+use crate::incidents::Incidents;
 use crate::incidents::v1::{IncidentDetails, IncidentScope, Notice};
 
 /// Checks that all names in a list are known.
@@ -30,7 +30,7 @@ fn controls_site(caller: &Principal, site: &str) -> bool {
     caller.queues.is_empty() && allows(&caller.sites, site)
 }
 
-impl Service {
+impl Incidents {
     /// Fails with `PERMISSION_DENIED` unless the whole scope is within the caller's limits.
     pub(crate) fn require_control(
         &self,

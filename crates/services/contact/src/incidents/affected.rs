@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::incidents::notices::{self, VisibleIncident};
 use crate::incidents::stored::{Affected, IncidentRecord, Sighting, Sweep};
-use crate::incidents::{Service, follow_up, model, texts, with_leader_timeout};
+use crate::incidents::{Incidents, follow_up, model, texts, with_leader_timeout};
 
 /// The days for which release 0.3.0 kept an affected customer.
 pub(crate) const FORMER_DAYS: u32 = 90;
@@ -80,7 +80,7 @@ impl Sighting {
 
 /// Leaves a sighting for an event of a cell's feed that concerns an incident.
 pub(crate) fn handle_event(
-    service: &Service,
+    service: &Incidents,
     records: &Snapshot,
     entry: &FeedEvent,
     writes: &mut Transaction,
@@ -118,7 +118,7 @@ pub(crate) fn handle_event(
     Ok(())
 }
 
-pub(crate) struct SightingJob(pub(crate) Arc<Service>);
+pub(crate) struct SightingJob(pub(crate) Arc<Incidents>);
 
 #[async_trait::async_trait]
 impl Job for SightingJob {
@@ -150,7 +150,7 @@ impl Job for SightingJob {
 
 /// Returns a conversation, or `None` if it does not exist.
 pub(crate) async fn conversation(
-    service: &Service,
+    service: &Incidents,
     id: &str,
 ) -> Result<Option<ConversationSummary>, Refusal> {
     match service.context.api.conversation_as_system(id).await {
@@ -163,7 +163,7 @@ pub(crate) async fn conversation(
 /// Records the customers of the sweep's next page, and returns what remains of the sweep. The page
 /// token is empty if the sweep has to start again.
 pub(crate) async fn sweep(
-    service: &Service,
+    service: &Incidents,
     incident: &IncidentRecord,
 ) -> Result<Option<Sweep>, Refusal> {
     let Some(mut sweep) = incident.sweep.clone() else {
@@ -206,7 +206,7 @@ pub(crate) async fn sweep(
 
 /// Returns true for a mail or a message that was already waiting before the incident. Its customer is
 /// not watching for an answer, and there can be 100,000 of them.
-fn is_backlog(service: &Service, incident: &IncidentRecord, found: &ConversationSummary) -> bool {
+fn is_backlog(service: &Incidents, incident: &IncidentRecord, found: &ConversationSummary) -> bool {
     if !found.asynchronous || found.state() == ConversationState::Active {
         return false;
     }
@@ -217,7 +217,7 @@ fn is_backlog(service: &Service, incident: &IncidentRecord, found: &Conversation
 
 /// Records a conversation's customer if it is in scope, and posts the notice once.
 async fn record(
-    service: &Service,
+    service: &Incidents,
     shown: &VisibleIncident,
     found: &ConversationSummary,
     seen: &Sighting,
@@ -264,7 +264,7 @@ async fn record(
 
 /// Posts the notice if the customer waits on an external channel that works. Returns true if so.
 async fn post_notice(
-    service: &Service,
+    service: &Incidents,
     shown: &VisibleIncident,
     found: &ConversationSummary,
 ) -> Result<bool, Refusal> {
@@ -293,7 +293,7 @@ async fn post_notice(
     }
 }
 
-impl Service {
+impl Incidents {
     /// Returns an identity's records in every cell.
     pub(crate) async fn records_of(
         &self,
@@ -305,7 +305,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl PersonalData for Service {
+impl PersonalData for Incidents {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let describe = |(_, found): (u32, Affected)| {
             let value = json!({

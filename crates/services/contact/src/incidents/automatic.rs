@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::incidents::edit::Edit;
 use crate::incidents::stored::{IncidentRecord, Outage, Source};
 use crate::incidents::v1::{IncidentDetails, IncidentKind, IncidentScope, Notice, Severity};
-use crate::incidents::{Service, model, with_leader_timeout};
+use crate::incidents::{Incidents, model, with_leader_timeout};
 
 /// How long every node of a site must be unreachable before the site counts as down, and how long
 /// one must be reachable before it counts as recovered.
@@ -53,7 +53,7 @@ pub(crate) fn handle_event(event: &Event, writes: &mut Transaction) {
 }
 
 /// Records the changes of site health while this node leads the control group.
-pub(crate) async fn watch_sites(service: &Service) {
+pub(crate) async fn watch_sites(service: &Incidents) {
     let store = &service.context.store;
     let cluster = &service.context.cluster;
     let mut since = BTreeMap::new();
@@ -120,7 +120,7 @@ fn details(source: &Source, affects_customers: bool) -> IncidentDetails {
     }
 }
 
-pub(crate) struct OutageJob(pub(crate) Arc<Service>);
+pub(crate) struct OutageJob(pub(crate) Arc<Incidents>);
 
 impl OutageJob {
     /// Returns true if the source is a channel, or if a cell does not answer.

@@ -9,7 +9,7 @@ use proto_api::v1::{ErrorReason, Principal, Refusal};
 use crate::incidents::model::{label, public_id};
 use crate::incidents::stored::{Counter, EntryRecord, IncidentRecord, PlaybookRecord, Step, Sweep};
 use crate::incidents::v1::{IncidentDetails, IncidentState, Playbook, TimelineEntry};
-use crate::incidents::{SYSTEM, Service};
+use crate::incidents::{Incidents, SYSTEM};
 
 /// Maximum number of entries in a timeline. Later changes are made but not listed.
 const ENTRIES_MAX: u32 = 2_000;
@@ -31,7 +31,7 @@ pub(crate) struct Edit {
 impl Edit {
     /// Starts a change to a stored incident. Without a caller, the service is the author.
     pub(crate) fn of(
-        service: &Service,
+        service: &Incidents,
         found: Stored<IncidentRecord>,
         caller: Option<&Principal>,
     ) -> Self {
@@ -42,7 +42,7 @@ impl Edit {
 
     /// Starts a new incident with the next number.
     pub(crate) async fn create(
-        service: &Service,
+        service: &Incidents,
         details: IncidentDetails,
         caller: Option<&Principal>,
     ) -> Result<Self, Refusal> {
@@ -62,7 +62,7 @@ impl Edit {
     }
 
     fn new(
-        service: &Service,
+        service: &Incidents,
         record: IncidentRecord,
         writes: Transaction,
         caller: Option<&Principal>,

@@ -14,7 +14,7 @@ use proto_api::v1::Refusal;
 use crate::incidents::affected::identity_key;
 use crate::incidents::stored::{Affected, IncidentRecord, Mailing};
 use crate::incidents::v1::FollowUpState;
-use crate::incidents::{Service, model, overrides, texts};
+use crate::incidents::{Incidents, model, overrides, texts};
 
 /// The time between a cell's messages, in milliseconds.
 const SPACING_MS: u64 = 100;
@@ -33,7 +33,7 @@ kit::entity!(|mailing| Mailing {
 
 /// Copies a pending follow-up to the cells, once the list of customers is complete. Returns true if
 /// every cell has it.
-pub(crate) async fn distribute(service: &Service, incident: &IncidentRecord) -> bool {
+pub(crate) async fn distribute(service: &Incidents, incident: &IncidentRecord) -> bool {
     if !incident.is_follow_up_pending || incident.sweep.is_some() {
         return false;
     }
@@ -51,7 +51,7 @@ pub(crate) async fn distribute(service: &Service, incident: &IncidentRecord) -> 
 /// Adds the writes that make a cell's mailing read its list again, so that it finds a customer that
 /// `writes` adds. The mailing starts once the messages that it has already scheduled are due.
 pub(crate) async fn restart(
-    service: &Service,
+    service: &Incidents,
     cell: u32,
     incident: u64,
     writes: &mut Transaction,
@@ -65,7 +65,7 @@ pub(crate) async fn restart(
     Ok(())
 }
 
-pub(crate) struct MailingJob(pub(crate) Arc<Service>);
+pub(crate) struct MailingJob(pub(crate) Arc<Incidents>);
 
 #[async_trait::async_trait]
 impl Job for MailingJob {
@@ -109,7 +109,7 @@ impl Job for MailingJob {
     }
 }
 
-pub(crate) struct SendJob(pub(crate) Arc<Service>);
+pub(crate) struct SendJob(pub(crate) Arc<Incidents>);
 
 impl SendJob {
     /// Returns the customer's own address, then their verified ones, and their language.

@@ -18,7 +18,7 @@ use crate::incidents::edit::Edit;
 use crate::incidents::model::{self, contains, label, part_id, parts_of};
 use crate::incidents::stored::{EntryRecord, IncidentRecord, ScriptRecord};
 use crate::incidents::v1::{self, IncidentDetails, IncidentState};
-use crate::incidents::{Service, playbooks, texts, with_leader_timeout};
+use crate::incidents::{Incidents, playbooks, texts, with_leader_timeout};
 
 /// Maximum number of reported incidents, and separately of scheduled and open ones.
 const ACTIVE_MAX: usize = 50;
@@ -29,7 +29,7 @@ const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
 /// How long ago an incident can have started when staff enter its start.
 const START_AGE_DAYS_MAX: u64 = 7;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Incidents>, request, call| {
     v1::OpenIncidentRequest => open(service, request, call).await,
     v1::UpdateIncidentRequest => update(service, request, call).await,
     v1::ResolveIncidentRequest => resolve(service, request, call).await,
@@ -41,7 +41,7 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListDeskIncidentsRequest => list_for_desk(service, principal(call)?),
 });
 
-impl Service {
+impl Incidents {
     /// Starts a caller's change to an incident.
     async fn edit(&self, id: &str, call: &ForwardCall) -> Result<Edit, Refusal> {
         let found = model::read(&self.context.store, model::parse_id(id)?).await?;
@@ -87,7 +87,7 @@ pub(crate) fn too_many(what: &str, limit: usize) -> Refusal {
     not_allowed(message)
 }
 
-async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
+async fn check_room(service: &Incidents, is_report: bool) -> Result<(), Refusal> {
     let active = model::active(&service.context.store).await?;
     let is_alike =
         |other: &&IncidentRecord| (other.state() == IncidentState::Reported) == is_report;
@@ -110,7 +110,7 @@ fn check_start(details: &IncidentDetails, now_ms: u64) -> Result<(), Refusal> {
 }
 
 /// Opens an incident that is not open yet, or schedules it if it starts later.
-async fn confirm(service: &Service, edit: &mut Edit, caller: &Principal) -> Result<(), Refusal> {
+async fn confirm(service: &Incidents, edit: &mut Edit, caller: &Principal) -> Result<(), Refusal> {
     let details = edit.record.details();
     playbooks::find(service, caller, &details.playbook).await?;
     check_start(&details, edit.now_ms)?;
@@ -124,7 +124,7 @@ async fn confirm(service: &Service, edit: &mut Edit, caller: &Principal) -> Resu
 }
 
 async fn open(
-    service: &Service,
+    service: &Incidents,
     request: &v1::OpenIncidentRequest,
     call: &ForwardCall,
 ) -> Result<v1::OpenIncidentResponse, Refusal> {
@@ -170,7 +170,7 @@ fn changed_fields(before: &IncidentDetails, after: &IncidentDetails) -> String {
 }
 
 async fn update(
-    service: &Service,
+    service: &Incidents,
     request: &v1::UpdateIncidentRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateIncidentResponse, Refusal> {
@@ -218,7 +218,7 @@ async fn update(
 }
 
 async fn resolve(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ResolveIncidentRequest,
     call: &ForwardCall,
 ) -> Result<v1::ResolveIncidentResponse, Refusal> {
@@ -233,7 +233,7 @@ async fn resolve(
 }
 
 async fn add_note(
-    service: &Service,
+    service: &Incidents,
     request: &v1::AddIncidentNoteRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddIncidentNoteResponse, Refusal> {
@@ -253,7 +253,7 @@ async fn add_note(
 }
 
 async fn propose(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ProposeScriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::ProposeScriptResponse, Refusal> {
@@ -289,7 +289,7 @@ async fn propose(
 }
 
 async fn approve(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ApproveScriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::ApproveScriptResponse, Refusal> {
@@ -314,7 +314,7 @@ async fn approve(
 }
 
 async fn list(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ListIncidentsRequest,
 ) -> Result<v1::ListIncidentsResponse, Refusal> {
     let mut scan = if request.active_only {
@@ -331,13 +331,16 @@ async fn list(
 }
 
 /// Returns an incident that the current call has opened or changed.
-pub(crate) async fn written(service: &Service, id: &str) -> Result<Option<v1::Incident>, Refusal> {
+pub(crate) async fn written(
+    service: &Incidents,
+    id: &str,
+) -> Result<Option<v1::Incident>, Refusal> {
     let read = async { Ok(Some(service.incident(id).await?.into_api())) };
     service.context.store.read_back(read).await
 }
 
 async fn get(
-    service: &Service,
+    service: &Incidents,
     request: &v1::GetIncidentRequest,
 ) -> Result<v1::GetIncidentResponse, Refusal> {
     let record = service.incident(&request.incident_id).await?;
@@ -382,7 +385,7 @@ fn includes_agent(
 }
 
 fn list_for_desk(
-    service: &Service,
+    service: &Incidents,
     caller: &Principal,
 ) -> Result<v1::ListDeskIncidentsResponse, Refusal> {
     let config = service.context.cluster.routing_config();

@@ -26,7 +26,7 @@ use types::routing_config::RoutingConfig;
 use crate::incidents::model::{self, contains};
 use crate::incidents::stored::IncidentRecord;
 use crate::incidents::v1::{self, AlternativeChannel, CustomerNotice, IncidentKind};
-use crate::incidents::{Service, affected, texts, with_leader_timeout};
+use crate::incidents::{Incidents, affected, texts, with_leader_timeout};
 
 /// How long a call waits for a change, in milliseconds.
 const WAIT_MS: u64 = 8_000;
@@ -120,7 +120,7 @@ impl Board {
 }
 
 /// Keeps the board current.
-pub(crate) async fn publish_changes(service: &Service) {
+pub(crate) async fn publish_changes(service: &Incidents) {
     loop {
         let replica = service.context.store.replica(CONTROL_GROUP);
         let mut revisions = replica.map(|replica| replica.revisions());
@@ -146,7 +146,7 @@ pub(crate) async fn publish_changes(service: &Service) {
     }
 }
 
-fn build_view(service: &Service) -> Result<View, Refusal> {
+fn build_view(service: &Incidents) -> Result<View, Refusal> {
     let local = service.context.store.local_control();
     let mut records: Vec<IncidentRecord> = local.scan_values(model::newest(model::ACTIVE, 0))?;
     records.sort_by_key(|record| Reverse(record.severity()));
@@ -161,12 +161,12 @@ fn build_view(service: &Service) -> Result<View, Refusal> {
     })
 }
 
-pub(crate) fn channel_info(service: &Service, account: &str) -> Option<ChannelInfo> {
+pub(crate) fn channel_info(service: &Incidents, account: &str) -> Option<ChannelInfo> {
     service.channels.info(account)
 }
 
 /// Renders an incident's notice.
-pub(crate) fn show(service: &Service, record: IncidentRecord) -> VisibleIncident {
+pub(crate) fn show(service: &Incidents, record: IncidentRecord) -> VisibleIncident {
     let source = record.source.as_ref();
     let down = source.and_then(|source| channel_info(service, &source.account));
     let down = down.unwrap_or_default();
@@ -221,7 +221,7 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> VisibleIncident
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Incidents>, request, call| {
     v1::WatchNoticesRequest => wait(service, request, call).await,
     v1::GetStatusPageRequest => {
         let view = service.board.view();
@@ -236,7 +236,7 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 /// Returns the queue of the request's conversation if the caller is its customer. All other callers
 /// receive the same notices as they would without a conversation.
 async fn own_queue(
-    service: &Service,
+    service: &Incidents,
     request: &v1::WatchNoticesRequest,
     call: &ForwardCall,
 ) -> Option<String> {
@@ -252,7 +252,7 @@ async fn own_queue(
 }
 
 async fn wait(
-    service: &Service,
+    service: &Incidents,
     request: &v1::WatchNoticesRequest,
     call: &ForwardCall,
 ) -> Result<v1::WatchNoticesResponse, Refusal> {
@@ -283,7 +283,7 @@ async fn wait(
     }
 }
 
-impl Service {
+impl Incidents {
     /// Returns true if a playbook offers callbacks to this account or queue. `queue` may be empty.
     pub fn offers_callback(&self, account: &str, queue: &str) -> bool {
         let view = self.board.view();

@@ -12,7 +12,7 @@ use proto_api::v1::{
 use types::routing_config::QUEUE_REINFORCEMENT;
 
 use crate::incidents::stored::{ReinforcementRecord, Step};
-use crate::incidents::{SYSTEM, Service, model};
+use crate::incidents::{Incidents, SYSTEM, model};
 
 /// The start of the reason for a pause. The incident's ID follows.
 const PAUSE_REASON: &str = "playbook of incident ";
@@ -35,7 +35,7 @@ impl Step {
 
 /// Executes an incident's unfinished steps. Returns those that succeeded in every cell, each with
 /// its line for the timeline.
-pub(crate) async fn run(service: &Service, incident: u64, steps: &[Step]) -> Vec<(Step, String)> {
+pub(crate) async fn run(service: &Incidents, incident: u64, steps: &[Step]) -> Vec<(Step, String)> {
     let pending = steps.iter().filter(|step| !step.is_done).cloned();
     let (pauses, reinforcements): (Vec<_>, Vec<_>) = pending.partition(Step::is_pause);
     let mut done = reinforce(service, incident, reinforcements).await;
@@ -56,7 +56,7 @@ pub(crate) async fn run(service: &Service, incident: u64, steps: &[Step]) -> Vec
     done
 }
 
-async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(Step, String)> {
+async fn reinforce(service: &Incidents, incident: u64, steps: Vec<Step>) -> Vec<(Step, String)> {
     if steps.is_empty() {
         return Vec::new();
     }
@@ -87,12 +87,12 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
 }
 
 /// Returns true if every cell has committed the transaction or found a precondition false.
-pub(crate) async fn commit_in_all_cells(service: &Service, writes: &Transaction) -> bool {
+pub(crate) async fn commit_in_all_cells(service: &Incidents, writes: &Transaction) -> bool {
     let store = &service.context.store;
     store.ask_cells(|cell| store.commit(cell, writes.clone())).await.require_all().is_ok()
 }
 
-async fn pause(service: &Service, incident: u64, queue: &str) -> Result<&'static str, Refusal> {
+async fn pause(service: &Incidents, incident: u64, queue: &str) -> Result<&'static str, Refusal> {
     let request = PauseQueueRequest {
         queue: queue.to_owned(),
         request_id: service.context.env.random.uuid(),
@@ -107,7 +107,7 @@ async fn pause(service: &Service, incident: u64, queue: &str) -> Result<&'static
     }
 }
 
-async fn resume(service: &Service, incident: u64, step: &Step) -> Result<&'static str, Refusal> {
+async fn resume(service: &Incidents, incident: u64, step: &Step) -> Result<&'static str, Refusal> {
     let active = model::active(&service.context.store).await?;
     let mut steps = active.iter().flat_map(|record| &record.steps);
     if steps.any(|other| other.is_wanted && other.is_same_override(step)) {

@@ -17,7 +17,7 @@ use crate::incidents::edit::Edit;
 use crate::incidents::handlers::too_many;
 use crate::incidents::stored::{PlaybookRecord, Step};
 use crate::incidents::v1::{self, IncidentState, Playbook};
-use crate::incidents::{Service, model, with_leader_timeout};
+use crate::incidents::{Incidents, model, with_leader_timeout};
 
 const PLAYBOOKS_MAX: usize = 100;
 
@@ -48,7 +48,7 @@ impl Playbook {
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Incidents>, request, call| {
     v1::ListPlaybooksRequest => list(service).await,
     v1::SetPlaybookRequest => set(service, request, call).await,
     v1::DeletePlaybookRequest => delete(service, request, call).await,
@@ -66,7 +66,7 @@ fn require_control(caller: &Principal, playbook: Option<&Playbook>) -> Result<()
 }
 
 async fn read(
-    service: &Service,
+    service: &Incidents,
     caller: &Principal,
     name: &str,
 ) -> Result<Option<Stored<PlaybookRecord>>, Refusal> {
@@ -79,7 +79,7 @@ async fn read(
 
 /// Returns a playbook that is within the caller's limits, or `None` if `name` is empty.
 pub(crate) async fn find(
-    service: &Service,
+    service: &Incidents,
     caller: &Principal,
     name: &str,
 ) -> Result<Option<Playbook>, Refusal> {
@@ -93,7 +93,7 @@ pub(crate) async fn find(
 
 /// Replaces the playbook of an open incident.
 pub(crate) async fn replace(
-    service: &Service,
+    service: &Incidents,
     edit: &mut Edit,
     caller: &Principal,
     name: &str,
@@ -107,7 +107,7 @@ fn all() -> Scan {
     Scan::prefix(PlaybookRecord::KIND, Order::Id, "")
 }
 
-async fn list(service: &Service) -> Result<v1::ListPlaybooksResponse, Refusal> {
+async fn list(service: &Incidents) -> Result<v1::ListPlaybooksResponse, Refusal> {
     let store = &service.context.store;
     let found = with_leader_timeout(store.scan_all::<PlaybookRecord>(CONTROL_GROUP, all())).await;
     let found = found.or_else(|_| store.local_control().all())?;
@@ -144,7 +144,7 @@ fn check(playbook: &Playbook, config: &RoutingConfig) -> Result<(), Refusal> {
 }
 
 async fn set(
-    service: &Service,
+    service: &Incidents,
     request: &v1::SetPlaybookRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetPlaybookResponse, Refusal> {
@@ -177,7 +177,7 @@ async fn set(
 }
 
 async fn delete(
-    service: &Service,
+    service: &Incidents,
     request: &v1::DeletePlaybookRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeletePlaybookResponse, Refusal> {
@@ -201,7 +201,7 @@ async fn delete(
 }
 
 async fn apply(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ApplyPlaybookRequest,
     call: &ForwardCall,
 ) -> Result<v1::ApplyPlaybookResponse, Refusal> {

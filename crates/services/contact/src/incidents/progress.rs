@@ -11,11 +11,11 @@ use crate::incidents::edit::Edit;
 use crate::incidents::model::{self, part_id};
 use crate::incidents::stored::{EntryRecord, IncidentRecord, ScriptRecord, Step};
 use crate::incidents::v1::IncidentState;
-use crate::incidents::{Service, affected, follow_up, overrides};
+use crate::incidents::{Incidents, affected, follow_up, overrides};
 
 const RETRY: RetryPolicy = RetryPolicy::fixed(5_000);
 
-pub(crate) struct IncidentJob(pub(crate) Arc<Service>);
+pub(crate) struct IncidentJob(pub(crate) Arc<Incidents>);
 
 #[async_trait::async_trait]
 impl Job for IncidentJob {
@@ -66,7 +66,7 @@ impl Job for IncidentJob {
 }
 
 async fn meet_deadline(
-    service: &Service,
+    service: &Incidents,
     found: Stored<IncidentRecord>,
 ) -> Result<Transaction, Refusal> {
     let mut edit = Edit::of(service, found, None);
@@ -90,7 +90,7 @@ fn delete_parts(record: &IncidentRecord, writes: &mut Transaction) {
 }
 
 /// Does one round of background work, and returns the writes that record its progress.
-async fn work(service: &Service, before: &IncidentRecord) -> Result<Transaction, Refusal> {
+async fn work(service: &Incidents, before: &IncidentRecord) -> Result<Transaction, Refusal> {
     let (done, sweep, is_mailed) = futures::future::join3(
         overrides::run(service, before.number, &before.steps),
         affected::sweep(service, before),

@@ -10,7 +10,7 @@ use ports::requests::limits::PageLimits;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::incidents::Service;
+use crate::incidents::Incidents;
 use crate::incidents::model::{self, label, parts_of};
 use crate::incidents::stored::{Affected, EntryRecord, IncidentRecord};
 use crate::incidents::texts::format_time;
@@ -20,14 +20,14 @@ const PAGE: PageLimits = PageLimits { default: 200, max: 200 };
 /// How long a cell that keeps answering may take to return all of its affected customers.
 const COUNT_WAIT: Duration = Duration::from_secs(60);
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Incidents>, request, call| {
     v1::ListAffectedCustomersRequest => list(service, request, call).await,
     v1::SendFollowUpRequest => send(service, request, call).await,
     v1::GetIncidentReviewRequest => review(service, request).await,
 });
 
 async fn list(
-    service: &Service,
+    service: &Incidents,
     request: &v1::ListAffectedCustomersRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListAffectedCustomersResponse, Refusal> {
@@ -84,7 +84,7 @@ fn to_api(mut found: Affected, incident: &IncidentRecord) -> v1::AffectedCustome
 }
 
 async fn send(
-    service: &Service,
+    service: &Incidents,
     request: &v1::SendFollowUpRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendFollowUpResponse, Refusal> {
@@ -110,7 +110,7 @@ async fn send(
 }
 
 /// Counts the affected customers of one cell, a page at a time, because there can be very many.
-async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Refusal> {
+async fn count(service: &Incidents, cell: u32, incident: u64) -> Result<Impact, Refusal> {
     let mut pages = service.context.store.pages(cell, parts_of::<Affected>(incident));
     let mut impact = Impact::default();
     while let Some(page) =
@@ -127,7 +127,7 @@ async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Re
 }
 
 async fn review(
-    service: &Service,
+    service: &Incidents,
     request: &v1::GetIncidentReviewRequest,
 ) -> Result<v1::GetIncidentReviewResponse, Refusal> {
     let incident = service.incident(&request.incident_id).await?;

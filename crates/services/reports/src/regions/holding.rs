@@ -11,7 +11,7 @@ use proto_api::v1::{ConversationState, PostNoticeRequest, Refusal};
 
 use crate::regions::stored::HoldingCheck;
 use crate::regions::v1::RegionProfile;
-use crate::regions::{Service, model};
+use crate::regions::{Regions, model};
 
 /// The shortest time between two checks of one conversation, in milliseconds.
 const CHECK_INTERVAL_MS_MIN: u64 = 1_000;
@@ -23,7 +23,7 @@ kit::entity!(|check| HoldingCheck {
 });
 
 /// The worker that schedules the checks, and the timer that runs them.
-pub(crate) struct Holding(pub(crate) Arc<Service>);
+pub(crate) struct Holding(pub(crate) Arc<Regions>);
 
 impl Holding {
     /// Returns the profile and the wait in milliseconds, if an account's region posts the message.

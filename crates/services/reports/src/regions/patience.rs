@@ -10,7 +10,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::regions::stored::{Estimates, Profile, RegionEstimate};
-use crate::regions::{Service, model, v1};
+use crate::regions::{Regions, model, v1};
 
 pub(crate) const ESTIMATES_ID: &str = "all";
 pub(crate) const REFRESH_INTERVAL_MS: u64 = HOUR_MS;
@@ -30,12 +30,12 @@ impl Estimates {
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Regions>, request, call| {
     v1::EstimatePatienceRequest => estimate_now(service, request, call).await,
 });
 
 /// Returns new estimates. While a site is missing, a region without enough data keeps its old one.
-async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
+async fn estimate(service: &Regions, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
     let now_ms = service.context.now_ms();
     let window = now_ms.saturating_sub(WINDOW_MS)..now_ms;
     let waits = service.reporting.waits(window).await?;
@@ -58,7 +58,7 @@ async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimate
 }
 
 async fn estimate_now(
-    service: &Service,
+    service: &Regions,
     request: &v1::EstimatePatienceRequest,
     call: &ForwardCall,
 ) -> Result<v1::EstimatePatienceResponse, Refusal> {
@@ -75,7 +75,7 @@ async fn estimate_now(
 }
 
 /// The timer that repeats the estimate while a profile exists. Creating a profile restarts it.
-pub(crate) struct Refresh(pub(crate) Arc<Service>);
+pub(crate) struct Refresh(pub(crate) Arc<Regions>);
 
 #[async_trait::async_trait]
 impl Job for Refresh {

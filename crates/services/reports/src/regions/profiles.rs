@@ -12,11 +12,11 @@ use types::routing_config::RoutingConfig;
 use crate::regions::patience::ESTIMATES_ID;
 use crate::regions::stored::{Estimates, Profile};
 use crate::regions::v1::{self, CustomerRegion, RegionProfile, RegionTimes};
-use crate::regions::{Service, model};
+use crate::regions::{Regions, model};
 
 kit::entity!(|profile| Profile { kind: "region_profile", id: profile.region.clone() });
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Regions>, request, call| {
     v1::ListRegionsRequest => list(service, call).await,
     v1::SetRegionProfileRequest => set(service, request, call).await,
     v1::DeleteRegionProfileRequest => delete(service, request, call).await,
@@ -54,7 +54,7 @@ fn describe(
     all.into_iter().map(describe).collect()
 }
 
-impl Service {
+impl Regions {
     /// Returns the profile and the times of an account's region from the local replica, or `None`
     /// if the account is unknown or its region has no profile.
     pub(crate) fn of_account(
@@ -77,7 +77,7 @@ impl Service {
     }
 }
 
-async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsResponse, Refusal> {
+async fn list(service: &Regions, call: &ForwardCall) -> Result<v1::ListRegionsResponse, Refusal> {
     let store = &service.context.store;
     let config = service.context.routing_config()?;
     let scan = Scan::prefix(Profile::KIND, Order::Id, "");
@@ -96,7 +96,7 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsRe
 }
 
 async fn set(
-    service: &Service,
+    service: &Regions,
     request: &v1::SetRegionProfileRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetRegionProfileResponse, Refusal> {
@@ -125,7 +125,7 @@ async fn set(
 }
 
 async fn delete(
-    service: &Service,
+    service: &Regions,
     request: &v1::DeleteRegionProfileRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteRegionProfileResponse, Refusal> {
@@ -141,7 +141,7 @@ async fn delete(
 }
 
 fn card(
-    service: &Service,
+    service: &Regions,
     request: &v1::GetRegionCardRequest,
 ) -> Result<v1::GetRegionCardResponse, Refusal> {
     let card = service.of_account(&request.account)?.map(|(profile, _)| {
@@ -171,7 +171,7 @@ pub struct RegionFacts {
     pub answer_within_s: Option<f64>,
 }
 
-impl Service {
+impl Regions {
     /// Returns the regions that have a profile or an estimate.
     pub fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
         let local = self.context.store.local_control();

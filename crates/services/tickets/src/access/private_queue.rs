@@ -8,7 +8,7 @@ use kit::recovery::endings::Ending;
 use kit::{Entity as _, Order, Scan, Transaction, retry_on_conflict};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Tickets;
 use crate::access::restored::PRIVATE_TICKET;
 use crate::edit::{APPLIED_MAX, Actor, Edit};
 use crate::model::entities::{Dimension, parts_prefix};
@@ -68,7 +68,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Hides the notifications and the sub-tasks that a ticket had when it became private, and makes
     /// that outlast a restore.
     pub(crate) async fn spread_privacy(&self, job: &Job) -> Result<(), Refusal> {

@@ -6,7 +6,7 @@ use kit::{CONTROL_GROUP, Transaction, contended};
 use ports::requests::errors::forming;
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::edit::{Actor, Edit};
 use crate::stored::NotificationProfile;
 use crate::v1::TicketChanges;
@@ -17,7 +17,7 @@ pub(crate) const REMOVED_DEVICE: &str = "removed_push_device";
 pub(crate) const PRIVATE_TICKET: &str = "private_ticket";
 
 #[async_trait::async_trait]
-impl Repeater for Service {
+impl Repeater for Tickets {
     async fn repeat(&self, endings: &[Ending]) -> Result<(), Refusal> {
         for ending in endings {
             match ending.kind.as_str() {
@@ -29,7 +29,7 @@ impl Repeater for Service {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Removes a device, unless it was added anew before the backup.
     async fn remove_device_again(&self, ending: &Ending) -> Result<(), Refusal> {
         let store = &self.context.store;

@@ -16,7 +16,7 @@ use crate::edit::{Actor, Edit};
 use crate::settings::await_local;
 use crate::stored::Absence;
 use crate::v1::{self, Ticket, TicketChanges, TicketChannel};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// How long a customer on a messenger waits for the assignee.
 const MESSENGER_WAIT_MS: u64 = 5 * MINUTE_MS;
@@ -130,7 +130,7 @@ impl Edit<'_> {
 }
 
 async fn set(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetAbsenceRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetAbsenceResponse, Refusal> {

@@ -11,7 +11,7 @@ use crate::edit::{Actor, Edit};
 use crate::model::entities::parts_prefix;
 use crate::stored::{EntryRecord, Followers};
 use crate::v1::{self, ActorKind, NotificationKind, Ticket, TicketEntry, TicketStatus};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// Each follower takes one of a record's index keys.
 const FOLLOWERS_MAX: usize = 30;
@@ -118,7 +118,7 @@ impl Edit<'_> {
 }
 
 async fn set_following(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetTicketFollowingRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetTicketFollowingResponse, Refusal> {

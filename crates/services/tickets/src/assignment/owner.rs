@@ -18,7 +18,7 @@ use crate::model::policy::{push_recent, user_of};
 use crate::model::state::{Assignment, Claim};
 use crate::stored::TicketRecord;
 use crate::v1::{self, ActorKind, NotificationKind, Ticket, TicketChanges};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::PickTicketRequest where cell = service.cell_of(&request.ticket_id)
@@ -117,7 +117,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Gives a ticket's conversation to the caller's agent. An asynchronous one that they cannot take
     /// now follows the ticket later.
     async fn pick_conversation(
@@ -151,7 +151,7 @@ impl Service {
 }
 
 async fn pick(
-    service: &Service,
+    service: &Tickets,
     request: &v1::PickTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::PickTicketResponse, Refusal> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kit::{CONTROL_GROUP, QueueTickets, Stored, Transaction, queue_config, retry_on_conflict};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Tickets;
 use crate::edit::{Actor, Edit};
 use crate::model::settings::SETTINGS_ID;
 use crate::stored::SettingsRecord;
@@ -28,7 +28,7 @@ impl Edit<'_> {
 }
 
 #[async_trait::async_trait]
-impl QueueTickets for Service {
+impl QueueTickets for Tickets {
     async fn count_unresolved(&self) -> Option<BTreeMap<String, u32>> {
         let (parts, missing_cells) = ask_backlog(self).await;
         let mut counts = BTreeMap::new();

@@ -31,7 +31,7 @@ use crate::stored::{
     DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
     Notification, Payouts, ReplyAddress, TicketRecord,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The number of envelopes or copied entries that one transaction erases.
 const ERASED_PER_COMMIT: u32 = 100;
@@ -108,7 +108,7 @@ pub(crate) fn copies_of(subject: &DataSubject) -> Scan {
     Scan::index_key(EntryRecord::KIND, &owner_key(&subject.identity))
 }
 
-impl Service {
+impl Tickets {
     async fn delete_parts<E: Entity>(
         &self,
         cell: u32,
@@ -379,7 +379,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl PersonalData for Service {
+impl PersonalData for Tickets {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         self.export_personal_data(subject).await
     }

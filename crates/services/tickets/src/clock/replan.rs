@@ -22,7 +22,7 @@ use crate::model::policy::{ACTIVE, Policy};
 use crate::model::settings::SETTINGS_ID;
 use crate::stored::{Absence, SettingsRecord, TicketRecord};
 use crate::v1::{Rule, TicketStatus};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// How often a node compares the configuration in its memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -129,7 +129,7 @@ async fn replan_cell(service: Shared, cell: u32) {
 
 /// Checks the tickets with one status that were written after a revision.
 async fn replan_range(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     status: TicketStatus,
     revision: u64,

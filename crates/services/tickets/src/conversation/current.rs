@@ -1,14 +1,14 @@
 //! Reads a ticket together with what its conversation has gained since the last copy.
 //!
 //! A stored ticket can lag. Sync copies a mail or a messenger's message within moments, but the
-//! lines of a live chat only when someone asks. Code that has a ticket calls [`Service::up_to_date`].
-//! Code that has a conversation calls [`Service::ticket_of`].
+//! lines of a live chat only when someone asks. Code that has a ticket calls [`Tickets::up_to_date`].
+//! Code that has a conversation calls [`Tickets::ticket_of`].
 
 use kit::{CELL_WAIT, Entity as _, Stored, require};
 use ports::requests::errors::{is_conversation_gone, not_found};
 use proto_api::v1::{ConversationSummary, ErrorReason, Principal, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::stored::TicketRecord;
 use crate::threads::Located;
 use crate::v1::GetTicketRequest;
@@ -29,7 +29,7 @@ pub(crate) struct Current {
     pub(crate) conversation: Option<ConversationSummary>,
 }
 
-impl Service {
+impl Tickets {
     /// Copies what a ticket's open conversation has gained, and returns the ticket after that. A
     /// ticket without a conversation costs no read.
     pub(crate) async fn up_to_date(

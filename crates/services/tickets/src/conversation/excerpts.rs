@@ -5,7 +5,7 @@ use ports::requests::validate;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse};
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::model::check;
@@ -26,7 +26,7 @@ pub struct Dialogue {
     pub messages: Vec<(u64, Message)>,
 }
 
-impl Service {
+impl Tickets {
     /// Implements [`customers::CustomerRequests::add_replies`].
     pub(crate) async fn complete_transcript(
         &self,
@@ -62,7 +62,7 @@ impl Service {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the tags, sorted and in lowercase.
     pub async fn conversation_tags(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
         match self.known_ticket_of(conversation_id).await? {
@@ -130,7 +130,7 @@ fn public_message(content: &EntryRecord) -> Option<Message> {
     })
 }
 
-impl Service {
+impl Tickets {
     /// Returns the messages among the latest 200 entries of a ticket. `id` is the ID of the ticket or
     /// of one of its conversations.
     ///

@@ -20,7 +20,7 @@ use proto_api::v1::{
 use proto_internal::raft::v1::route_conversation_request::Assignee;
 use proto_internal::raft::v1::{AnswerConversationRequest, RouteConversationRequest};
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::close::{FOLLOW_REASON, SYSTEM};
 use crate::conversation::current::CatchUp;
 use crate::conversation::open_request::{Opening, open_request};
@@ -169,7 +169,7 @@ impl Line {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Opens, routes and ends conversations until they match their ticket.
     pub(crate) async fn follow(&self, id: &str) -> Result<(), Refusal> {
         let record = self.read(id).await?.1.value;

@@ -7,7 +7,7 @@ use kit::{Address, CELL_WAIT};
 use proto_api::v1::Refusal;
 use tokio::time::timeout;
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::copy::Batch;
 use crate::edit::{Actor, Edit};
 use crate::stored::TicketRecord;
@@ -53,7 +53,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the latest call in a conversation, or `None` unless the account is a phone line.
     pub(crate) async fn call_in(
         &self,

@@ -38,7 +38,7 @@ use crate::model::state::TicketState;
 use crate::stored::{CopyCursor, EnvelopeRecord, LatestTicket, SyncTask, TicketRecord};
 use crate::threads::Located;
 use crate::v1::{ActorKind, Ticket, TicketChanges, TicketChannel, TicketSource};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The number of envelopes that one batch reads.
 const ENVELOPES_MAX: usize = 32;
@@ -153,7 +153,7 @@ struct Position {
     batch: Batch,
 }
 
-impl Service {
+impl Tickets {
     /// Brings a conversation's ticket up to date.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use kit::{DataSubject, Entity as _, SingleRequest, Stored};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
-use crate::Service;
+use crate::Tickets;
 use crate::clock::lifecycle::{copies_of, envelopes_of, tickets_of};
 use crate::model::entities::{customer_key, parts};
 use crate::model::policy::label;
@@ -122,7 +122,7 @@ impl Export {
     }
 }
 
-impl Service {
+impl Tickets {
     pub(crate) async fn export_single_request(
         &self,
         request: &SingleRequest,

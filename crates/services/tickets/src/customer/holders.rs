@@ -9,7 +9,7 @@ use kit::block_list::ANONYMOUS_PREFIX;
 use kit::{Address, AddressHolder, AddressUse, Entity as _, Scan, Transaction, contended};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Tickets;
 use crate::clock::lifecycle::tickets_of;
 use crate::customer::single_requests::stand_in_for;
 use crate::model::entities::{received_keys, sender_key};
@@ -25,7 +25,7 @@ fn is_sent_for(content: &EntryRecord, customer: &str, author: &str) -> bool {
     entry.public && reply_to.is_some_and(|named| named.address == author)
 }
 
-impl Service {
+impl Tickets {
     /// Returns up to `limit` of an identity's tickets.
     pub(crate) async fn list_tickets_of(
         &self,

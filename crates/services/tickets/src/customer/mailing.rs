@@ -24,7 +24,7 @@ use crate::reply::thread::prefixed;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerComment, CustomerEmail, NotificationKind, Reach, ReplyState, Ticket};
 use crate::views::list::ENTRIES_PER_PAGE;
-use crate::{Service, speakers};
+use crate::{Tickets, speakers};
 
 /// How long the latest answer stays unread before it is sent.
 const UNREAD_MS: u64 = 2 * MINUTE_MS;
@@ -183,7 +183,7 @@ fn recipient(email: &CustomerEmail, mailbox: &SendingMailbox) -> Option<Address>
     Some(Address { account: account.to_owned(), customer: email.address.clone() })
 }
 
-impl Service {
+impl Tickets {
     /// Sends a ticket's unread answers to its address if that is confirmed, or else the link that
     /// confirms it. Shows the state of the address in the ticket.
     pub(crate) async fn mail_unread(&self, id: &str) -> Result<(), Refusal> {

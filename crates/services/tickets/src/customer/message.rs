@@ -7,7 +7,7 @@ use ports::requests::limits::TEXT_BYTES_MAX;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::PreviewIntakeRequest;
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::open_request::{Opening, open_request};
 use crate::edit::{Actor, Edit};
 use crate::model::policy::TICKET_THREAD;
@@ -22,7 +22,7 @@ pub(crate) struct RecordedMessage {
     block_id: Option<String>,
 }
 
-impl Service {
+impl Tickets {
     /// Validates a request's message, if it has one. Gives `ticket` the queue and the priority that
     /// the intake rules of `cell` choose for it.
     pub(crate) async fn admit_message(

@@ -1,7 +1,7 @@
 //! The address at which a widget's customer receives a ticket's unread replies and its transcript.
 //!
 //! The contact form, the pre-chat form and "Get the answer by email" all end in
-//! [`Service::give_address`].
+//! [`Tickets::give_address`].
 //!
 //! Invariants: an address that is neither confirmed nor a verified identity receives only a link,
 //! in a fixed text. Confirming an address changes no profile, so it opens no history. A daily limit
@@ -34,7 +34,7 @@ use crate::edit::{Actor, Edit};
 use crate::model::entities::customer_key;
 use crate::stored::{ConfirmationGrant, Job, JobKind, LinkedAddress, ReplyAddress};
 use crate::v1::{self, CustomerEmail, Ticket};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const PURPOSE: TokenPurpose = TokenPurpose::EmailConfirmation;
 const _: () = assert!(LINK_MS <= Credential::LIFETIME_MS_MAX);
@@ -117,7 +117,7 @@ fn require_own_token(caller: &Principal) -> Result<(), Refusal> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the cell of an identity's reply address, and the record if there is one.
     async fn address_record(
         &self,
@@ -409,7 +409,7 @@ impl Service {
 }
 
 async fn get(
-    service: &Service,
+    service: &Tickets,
     ticket_id: &str,
     call: &ForwardCall,
 ) -> Result<v1::GetMyEmailResponse, Refusal> {
@@ -425,7 +425,7 @@ async fn get(
 }
 
 async fn set(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetMyEmailRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetMyEmailResponse, Refusal> {
@@ -463,7 +463,7 @@ async fn set(
 
 /// Executes a customer's write, and returns the address of its ticket.
 async fn write_email<F: Future<Output = Result<(Transaction, Option<CustomerEmail>), Refusal>>>(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
     cell: u32,
     request_id: &str,
@@ -477,7 +477,7 @@ async fn write_email<F: Future<Output = Result<(Transaction, Option<CustomerEmai
 }
 
 async fn confirm(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ConfirmEmailRequest,
 ) -> Result<v1::ConfirmEmailResponse, Refusal> {
     let context = &service.context;
@@ -513,7 +513,7 @@ async fn confirm(
 }
 
 async fn request_transcript(
-    service: &Service,
+    service: &Tickets,
     request: &v1::EmailMyTranscriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::EmailMyTranscriptResponse, Refusal> {

@@ -8,7 +8,7 @@ use kit::{Address, Entity as _, Order, Scan, SingleRequest, contended};
 use ports::requests::errors::is_permanent;
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::current::CatchUp;
 use crate::model::entities::{Dimension, parts, parts_prefix};
 use crate::stored::{EntryRecord, MergeCursor, TicketRecord};
@@ -18,7 +18,7 @@ pub(crate) fn stand_in_for(record: &TicketRecord) -> Address {
     SingleRequest::stand_in(&record.ticket().ticket_id, record.ticket().created_wall_ms)
 }
 
-impl Service {
+impl Tickets {
     /// Returns the request of a ticket, or `None` if the ticket does not exist.
     pub(crate) async fn single_request(&self, id: &str) -> Result<Option<SingleRequest>, Refusal> {
         let Some((_, found)) = self.find(id).await? else {

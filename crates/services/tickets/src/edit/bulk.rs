@@ -10,7 +10,7 @@ use ports::requests::validate;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::BulkRequest;
 use crate::model::policy::parse_id;
 use crate::v1::BulkFailure;
@@ -26,7 +26,7 @@ pub(crate) const CONCURRENT_UPDATES: usize = 16;
 ///
 /// The calls share the request ID but not their content, so no two of them may use the same receipt.
 pub(crate) async fn by_cell<R: BulkRequest>(
-    service: &Service,
+    service: &Tickets,
     request: &R,
     call: &ForwardCall,
     in_one_cell: impl Future<Output = Result<R::Response, Refusal>>,

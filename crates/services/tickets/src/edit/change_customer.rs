@@ -14,7 +14,7 @@ use crate::edit::complaints::{move_commitments, plan_follow_ups};
 use crate::edit::{Actor, Edit, require_editable};
 use crate::stored::TicketRecord;
 use crate::v1::{self, Ticket, TicketChanges, TicketChannel};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ChangeTicketCustomerRequest where cell = service.cell_of(&request.ticket_id)
@@ -23,7 +23,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
 
 /// Checks a request, and returns the new customer's ticket without an ID.
 async fn successor_of(
-    service: &Service,
+    service: &Tickets,
     old: &Ticket,
     request: &v1::ChangeTicketCustomerRequest,
 ) -> Result<Ticket, Refusal> {
@@ -89,7 +89,7 @@ impl Edit<'_> {
 }
 
 async fn change_customer(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ChangeTicketCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::ChangeTicketCustomerResponse, Refusal> {

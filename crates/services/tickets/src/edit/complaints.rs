@@ -18,7 +18,7 @@ use crate::stored::{AgentPayout, Job, JobKind, Payout, Payouts};
 use crate::v1::{
     self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
 const ITEMS_MAX: usize = 20;
@@ -104,7 +104,7 @@ fn log_state(edit: &mut Edit, kind: EntryKind, number: u32, state: &str, text: &
 }
 
 async fn request_compensation(
-    service: &Service,
+    service: &Tickets,
     request: &v1::RequestCompensationRequest,
     call: &ForwardCall,
 ) -> Result<v1::RequestCompensationResponse, Refusal> {
@@ -153,7 +153,7 @@ struct PersonPayouts {
 
 /// Reads the payouts of every identity in a customer's profile. `cell` is the ticket's.
 async fn read_payouts(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     identity: &Address,
 ) -> Result<PersonPayouts, Refusal> {

@@ -17,7 +17,7 @@ use crate::model::policy::{self, Policy, one_line};
 use crate::model::start::{DEFAULT_SUBJECT, from_identity};
 use crate::stored::TicketRecord;
 use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketSource};
-use crate::{NewTicket, Service, Shared, TicketOrigin};
+use crate::{NewTicket, Shared, TicketOrigin, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::CreateTicketRequest => create(service, request, call).await,
@@ -51,7 +51,7 @@ pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> 
 
 /// Returns the cell of a requested ticket, and the values that it takes from its origin.
 async fn origin(
-    service: &Service,
+    service: &Tickets,
     policy: &Policy,
     request: &v1::CreateTicketRequest,
     call: &ForwardCall,
@@ -115,7 +115,7 @@ async fn origin(
 }
 
 async fn create(
-    service: &Service,
+    service: &Tickets,
     request: &v1::CreateTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateTicketResponse, Refusal> {
@@ -204,7 +204,7 @@ fn note_of(new: &NewTicket) -> Option<Comment> {
     (!is_blank(&text)).then(|| Comment { text, ..Comment::default() })
 }
 
-impl Service {
+impl Tickets {
     async fn new_record(&self, cell: u32, ticket: &Ticket) -> Result<TicketRecord, Refusal> {
         let ticket = Ticket { ticket_id: self.next_id(cell).await?, ..ticket.clone() };
         Ok(TicketRecord { ticket: Some(ticket), ..TicketRecord::default() })

@@ -27,7 +27,7 @@ use crate::v1::{
     self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, Reach, ReplyState, Ticket,
     TicketChanges, TicketChannel, TicketStatus,
 };
-use crate::{CustomerAccess, Service, Shared};
+use crate::{CustomerAccess, Shared, Tickets};
 
 const BATCH_ENTRIES_MAX: u32 = 200;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
@@ -304,7 +304,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns true if a chain of merges ends in a ticket that exists and is not merged.
     async fn leads_to_ticket(&self, first: &Ticket) -> Result<bool, Refusal> {
         let mut next = first.merged_into.clone();
@@ -438,7 +438,7 @@ impl Service {
 }
 
 async fn merge(
-    service: &Service,
+    service: &Tickets,
     request: &v1::MergeTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::MergeTicketsResponse, Refusal> {
@@ -473,7 +473,7 @@ async fn merge(
 }
 
 async fn split(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SplitTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::SplitTicketResponse, Refusal> {

@@ -12,7 +12,7 @@ use mutants::mutant;
 use ports::requests::errors::{RefusalExt as _, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::edit::{Actor, Edit};
 use crate::model::state::{Attendance, TicketState};
 use crate::stored::{EntryRecord, Exchange, Job, LatestReply, ReplyClaim, TicketRecord};
@@ -55,7 +55,7 @@ pub(crate) fn is_kept_for_reading(
     state.is_dormant() && has_unseen && ticket.is_workable() && !ticket.is_phone()
 }
 
-impl Service {
+impl Tickets {
     /// Resolves a ticket that its customer has left with an unseen message, because its agent has
     /// finished the wrap-up with the chat before them. The job's text is the agent.
     pub(crate) async fn resolve_wrapped_up(&self, job: &Job) -> Result<(), Refusal> {

@@ -18,7 +18,7 @@ use crate::model::policy::{self, user_of};
 use crate::model::state::Callback;
 use crate::stored::{Job, RuleState, StatusUndo};
 use crate::v1::{self, RuleTrigger, Ticket, TicketChanges, TicketStatus};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// How long a change can be undone. It includes the time for the change's response and the undo's
 /// request to travel, and ends before a survey's invitation leaves.
@@ -142,7 +142,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     async fn decide_undo(
         &self,
         id: &str,
@@ -196,7 +196,7 @@ impl Service {
 }
 
 async fn undo_all(
-    service: &Service,
+    service: &Tickets,
     request: &v1::UndoStatusChangeRequest,
     call: &ForwardCall,
 ) -> Result<v1::UndoStatusChangeResponse, Refusal> {

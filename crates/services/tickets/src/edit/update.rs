@@ -27,7 +27,7 @@ use crate::v1::{
     self, ActorKind, NewComment, NewMail, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketEntry, TicketStatus,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::UpdateTicketRequest where cell = service.cell_of(&request.ticket_id)
@@ -40,7 +40,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
 
 /// Validates changes, including the problem and the conversation that they link.
 pub(crate) async fn checked(
-    service: &Service,
+    service: &Tickets,
     mut changes: TicketChanges,
     call: &ForwardCall,
 ) -> Result<TicketChanges, Refusal> {
@@ -264,7 +264,7 @@ impl Prepared {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Validates a comment for a ticket, and keeps its files.
     pub(crate) async fn checked_comment(
         &self,
@@ -480,7 +480,7 @@ impl Service {
 
 /// Prepares an update once, and then tries its transaction until that commits.
 pub(crate) async fn execute(
-    service: &Service,
+    service: &Tickets,
     update: Update,
     call: &ForwardCall,
 ) -> Result<Changed, Refusal> {
@@ -510,7 +510,7 @@ pub(crate) async fn execute(
 
 /// Returns the validated changes of an update, which must change or add something.
 async fn checked_update(
-    service: &Service,
+    service: &Tickets,
     changes: &Option<TicketChanges>,
     comment: &Option<NewComment>,
     call: &ForwardCall,
@@ -523,7 +523,7 @@ async fn checked_update(
 }
 
 async fn update(
-    service: &Service,
+    service: &Tickets,
     request: &v1::UpdateTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateTicketResponse, Refusal> {
@@ -551,7 +551,7 @@ async fn update(
 }
 
 async fn bulk_update(
-    service: &Service,
+    service: &Tickets,
     request: &v1::BulkUpdateTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::BulkUpdateTicketsResponse, Refusal> {

@@ -7,13 +7,13 @@ use kit::{Reference, Transaction, Written, principal};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::Service;
+use crate::Tickets;
 use crate::v1::{ReplyToTicketResponse, Ticket, TicketEntry};
 
 /// A ticket, and the entry that a write has added to it, if any.
 pub(crate) type Changed = ReplyToTicketResponse;
 
-impl Service {
+impl Tickets {
     /// Executes a client's write. `rule` returns the ticket, and only the sequence number of an entry.
     pub(crate) async fn write_entry<F>(
         &self,

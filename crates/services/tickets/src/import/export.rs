@@ -11,7 +11,7 @@ use interchange::{Exported, File, Item, Message, Thread};
 use kit::{Address, Entity as _, Order, Page, Scan, invalid_page_token};
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::import::exported::{message_of, thread_of};
 use crate::model::entities::entries_from;
 use crate::stored::{EntryRecord, TicketRecord};
@@ -59,7 +59,7 @@ fn weight_of(message: &Message) -> usize {
     MESSAGE_WEIGHT + message.text.len() + files.map(|bytes| bytes + FILE_WEIGHT).sum::<usize>()
 }
 
-impl Service {
+impl Tickets {
     /// Returns the start of the IDs under which this cluster exports its own tickets.
     pub(crate) fn export_prefix(&self) -> String {
         format!("antiphon:{}/", self.context.cluster_id)

@@ -4,7 +4,7 @@ use kit::{Entity as _, Snapshot, Transaction, one_line};
 use ports::requests::errors::not_found;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::integration::external_id::{self, Claim};
 use crate::stored::TicketRecord;
 use crate::threads::Located;
@@ -19,7 +19,7 @@ fn unless_hidden(read: Result<Located, Refusal>) -> Result<Option<Located>, Refu
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the writes that must commit with a ticket of `cell` that gets an external ID. An empty
     /// ID needs none.
     pub(crate) async fn claim_external_id(

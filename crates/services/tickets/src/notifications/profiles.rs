@@ -13,7 +13,7 @@ use crate::model::policy::hash;
 use crate::notifications::digest_texts::push_message;
 use crate::stored::{Device, NotificationProfile};
 use crate::v1::{self, NotificationTopic};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const DEVICES_MAX: usize = 10;
 const TOPICS: [NotificationTopic; 7] = [
@@ -35,7 +35,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
 });
 
 async fn own_profile(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
 ) -> Result<NotificationProfile, Refusal> {
     let name = &principal(call)?.name;
@@ -47,7 +47,7 @@ async fn own_profile(
 
 /// Executes the caller's change of their own profile.
 async fn change_profile(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
     request_id: &str,
     change: &(dyn Fn(&mut NotificationProfile) -> Result<(), Refusal> + Sync),
@@ -80,7 +80,7 @@ fn describe(Device { device_id, name, added_wall_ms, .. }: Device) -> v1::PushDe
 }
 
 async fn get(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
 ) -> Result<v1::GetNotificationSettingsResponse, Refusal> {
     let profile = own_profile(service, call).await?;
@@ -99,7 +99,7 @@ async fn get(
 }
 
 async fn update(
-    service: &Service,
+    service: &Tickets,
     request: &v1::UpdateNotificationSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateNotificationSettingsResponse, Refusal> {
@@ -122,7 +122,7 @@ async fn update(
 }
 
 async fn add_device(
-    service: &Service,
+    service: &Tickets,
     request: &v1::AddPushDeviceRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddPushDeviceResponse, Refusal> {
@@ -159,7 +159,7 @@ async fn add_device(
 }
 
 async fn remove_device(
-    service: &Service,
+    service: &Tickets,
     request: &v1::RemovePushDeviceRequest,
     call: &ForwardCall,
 ) -> Result<v1::RemovePushDeviceResponse, Refusal> {
@@ -172,7 +172,7 @@ async fn remove_device(
 }
 
 async fn test_device(
-    service: &Service,
+    service: &Tickets,
     request: &v1::TestPushDeviceRequest,
     call: &ForwardCall,
 ) -> Result<v1::TestPushDeviceResponse, Refusal> {

@@ -20,7 +20,7 @@ use records::Record;
 use crate::notifications::digest::{self, AGE_MS_MAX, Recipient};
 use crate::notifications::digest_texts::Summary;
 use crate::stored::{Device, Digest, DigestMedium, NotificationProfile, UnsentNotification};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The name of the sealed value with the cluster's key for Web Push.
 const PUSH_KEY: &str = "push/key";
@@ -123,7 +123,7 @@ fn subscription_of(device: &Device) -> Subscription<'_> {
     Subscription { endpoint: &device.endpoint, p256dh: &device.p256dh, auth: &device.auth }
 }
 
-impl Service {
+impl Tickets {
     /// Returns the account and the address of the mailbox that writes to staff, if one is connected.
     pub(super) fn staff_mailbox(&self) -> Option<(String, String)> {
         let account = self.channels.staff_mailbox()?;

@@ -8,7 +8,7 @@ use proto_internal::raft::v1::ForwardCall;
 use crate::edit::{Actor, Edit};
 use crate::redaction::{await_completion, ending_of_edit, has_hidden_tickets, request};
 use crate::v1::{self, EntryKind, NotificationKind};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 kit::declare_handlers!(|service: &Shared, given, call| {
     v1::RedactEntryRequest where cell = service.cell_of(&given.ticket_id)
@@ -56,7 +56,7 @@ async fn redact(
 }
 
 async fn edit_note(
-    service: &Service,
+    service: &Tickets,
     given: &v1::EditNoteRequest,
     call: &ForwardCall,
 ) -> Result<v1::EditNoteResponse, Refusal> {
@@ -67,7 +67,7 @@ async fn edit_note(
 
 /// Gives a note a new text, or deletes it if there is none.
 async fn change_note(
-    service: &Service,
+    service: &Tickets,
     call: &ForwardCall,
     request_id: &str,
     ticket_id: &str,

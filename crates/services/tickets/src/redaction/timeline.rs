@@ -14,7 +14,7 @@ use kit::{Address, Entity as _, Redaction, ServiceContext, Stored, Transaction, 
 use ports::requests::errors::is_permanent;
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::entities::parts;
 use crate::redaction::fields::Origin;
 use crate::redaction::{fields, html, original, restored};
@@ -77,7 +77,7 @@ impl Visited {
     }
 
     /// Ends the ticket's hold on the files that its entries have lost, which normally deletes them.
-    pub(crate) async fn release_files(&self, service: &Service) -> Result<(), Refusal> {
+    pub(crate) async fn release_files(&self, service: &Tickets) -> Result<(), Refusal> {
         for (owner, content) in &self.unreleased {
             for id in content.replaced_files.keys().filter(|id| !self.used_files.contains(*id)) {
                 service.files.release(owner, id, &self.ticket_id).await?;

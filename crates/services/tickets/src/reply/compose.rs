@@ -28,7 +28,7 @@ use crate::v1::{
     self, EntryKind, MailHeaders, NewComment, NewMail, Ticket, TicketChanges, TicketChannel,
     TicketSource, TicketStatus,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The number of a ticket's latest entries among which a reply looks for a mail to quote.
 pub(crate) const QUOTABLE_ENTRIES: u32 = 50;
@@ -120,7 +120,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Validates a message to a ticket's customer and keeps its files. On an email ticket, it
     /// composes the mail.
     pub(crate) async fn checked_reply(
@@ -430,13 +430,13 @@ impl Service {
 }
 
 /// Returns the cell of a new mail's first recipient, who becomes the ticket's customer.
-fn recipient_cell(service: &Service, request: &v1::SendNewMailRequest) -> Option<u32> {
+fn recipient_cell(service: &Tickets, request: &v1::SendNewMailRequest) -> Option<u32> {
     let recipients = request.mail.as_ref()?.recipients(&service.own_addresses().ok()?).ok()?;
     service.context.cluster.cell_for_customer(&request.account, recipients.to.first()?).ok()
 }
 
 async fn send_new(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SendNewMailRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendNewMailResponse, Refusal> {
@@ -497,7 +497,7 @@ async fn send_new(
 }
 
 async fn get_mail(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetTicketMailRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketMailResponse, Refusal> {

@@ -18,7 +18,7 @@ use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
     TicketEntry,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const REASON_BYTES_MAX: usize = 300;
 
@@ -165,7 +165,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Gives the copies of merged tickets' replies the state of their originals, to which the
     /// outbox reports. A copy keeps its stored state if its original is deleted or cannot be read.
     pub(crate) async fn refresh_copies(&self, entries: &mut [TicketEntry]) {
@@ -268,7 +268,7 @@ impl Service {
 }
 
 async fn cancel(
-    service: &Service,
+    service: &Tickets,
     request: &v1::CancelReplyRequest,
     call: &ForwardCall,
 ) -> Result<v1::CancelReplyResponse, Refusal> {

@@ -23,7 +23,7 @@ use crate::model::policy::user_of;
 use crate::reply::draft_records::drafts_prefix;
 use crate::stored::DraftRecord;
 use crate::v1::{self, Draft};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const PAGE: PageLimits = PageLimits { default: 200, max: 200 };
 
@@ -33,7 +33,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListDraftsRequest => list(service, request, call).await,
 });
 
-impl Service {
+impl Tickets {
     /// Returns the caller's drafts in a ticket that they may see.
     pub(crate) async fn drafts_in(
         &self,
@@ -99,7 +99,7 @@ impl Service {
 }
 
 /// Returns the cell that stores a draft. For a new mail, that is the cell that would send it.
-fn cell_of(service: &Service, request: &v1::SaveDraftRequest) -> Result<u32, Refusal> {
+fn cell_of(service: &Tickets, request: &v1::SaveDraftRequest) -> Result<u32, Refusal> {
     let cluster = &service.context.cluster;
     match &request.draft {
         Some(draft) if !draft.ticket_id.is_empty() => Ok(service.locate(&draft.ticket_id)?.0),
@@ -113,7 +113,7 @@ fn cell_of(service: &Service, request: &v1::SaveDraftRequest) -> Result<u32, Ref
 }
 
 async fn save(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SaveDraftRequest,
     call: &ForwardCall,
 ) -> Result<v1::SaveDraftResponse, Refusal> {
@@ -158,7 +158,7 @@ fn listed_id(draft: &Draft) -> String {
 
 /// Returns a cell's newest drafts that the caller may read, and that no earlier page had.
 async fn list_cell(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     caller: &Principal,
     returned: &Returned,
@@ -192,7 +192,7 @@ async fn list_cell(
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ListDraftsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListDraftsResponse, Refusal> {

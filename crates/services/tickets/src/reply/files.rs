@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use crate::edit::bulk;
 use crate::stored::{EntryRecord, Owner, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const PREFIX: &str = "/ticket-files/";
 const PURPOSE: TokenPurpose = TokenPurpose::TicketUpload;
@@ -57,7 +57,7 @@ fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
 }
 
 #[async_trait::async_trait]
-impl FileKeepers for Service {
+impl FileKeepers for Tickets {
     async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal> {
         Ok(self.find(ticket_id).await?.is_some())
     }
@@ -70,7 +70,7 @@ impl FileKeepers for Service {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Keeps the customer's files with these IDs for as long as the ticket, and describes them. The
     /// caller must be able to read them already.
     pub(crate) async fn keep_files(
@@ -182,7 +182,7 @@ impl Service {
 }
 
 async fn create_upload(
-    service: &Service,
+    service: &Tickets,
     request: &v1::CreateTicketUploadRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateTicketUploadResponse, Refusal> {
@@ -213,7 +213,7 @@ async fn create_upload(
 }
 
 async fn store(
-    service: &Service,
+    service: &Tickets,
     uploads: &Semaphore,
     request: Request,
 ) -> Result<Attachment, Refusal> {
@@ -263,7 +263,7 @@ async fn upload(
 }
 
 async fn get_download(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetTicketDownloadRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {

@@ -8,7 +8,7 @@ use ports::requests::errors::{is_conversation_over, is_transient};
 use proto_api::v1::{ConversationSummary, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::{AnswerConversationRequest, ForwardCall};
 
-use crate::Service;
+use crate::Tickets;
 use crate::conversation::current::CatchUp;
 use crate::conversation::follow::{Line, is_declined, taken};
 use crate::edit::messages::Comment;
@@ -20,7 +20,7 @@ use crate::stored::TicketRecord;
 use crate::v1::{self, ActorKind, TicketChanges, TicketStatus};
 
 pub(crate) async fn reply_to_ticket(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ReplyToTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::ReplyToTicketResponse, Refusal> {
@@ -78,7 +78,7 @@ impl ConversationReply<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Returns a reply's message ID. It is the request ID, unless a colleague's message has that.
     pub(crate) async fn reply_id(
         &self,

@@ -12,7 +12,7 @@ use crate::model::policy::user_of;
 use crate::reply::signature::{Author, LOGO_BYTES_MAX, SIGNATURE_VARIABLES, logo};
 use crate::rules::actions::require_known;
 use crate::stored::{Signature, SignatureTemplate};
-use crate::{Service, Shared, v1};
+use crate::{Shared, Tickets, v1};
 
 /// How long a read waits for the control leader before it uses this node's replica.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
     v1::SetMailboxSignatureRequest => set_template(service, request, call).await,
 });
 
-impl Service {
+impl Tickets {
     pub(crate) async fn author(&self, caller: &Principal) -> Result<Author, Refusal> {
         let user = user_of(caller);
         let name = self.staff.get(&user)?.map(|user| user.display_name).unwrap_or_default();
@@ -43,7 +43,7 @@ impl Service {
 }
 
 async fn get(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetSignatureRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetSignatureResponse, Refusal> {
@@ -69,7 +69,7 @@ async fn get(
 }
 
 async fn set_own(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetSignatureRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetSignatureResponse, Refusal> {
@@ -86,7 +86,7 @@ async fn set_own(
 }
 
 async fn set_template(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetMailboxSignatureRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetMailboxSignatureResponse, Refusal> {

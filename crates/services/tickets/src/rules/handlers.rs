@@ -27,7 +27,7 @@ use crate::v1::{
 };
 use crate::views::list::Selection;
 use crate::views::replica;
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The size of all rules, and of all macros. A record takes 256 KiB.
 const LIST_BYTES_MAX: usize = 200 * 1024;
@@ -80,7 +80,7 @@ fn check_list(field: &str, labels: &[[&String; 2]], bytes: usize) -> Result<(), 
     require(bytes <= LIST_BYTES_MAX, field, "must have at most 200 KiB together")
 }
 
-async fn list_rules(service: &Service) -> Result<v1::ListRulesResponse, Refusal> {
+async fn list_rules(service: &Tickets) -> Result<v1::ListRulesResponse, Refusal> {
     let read = service.context.store.get_or_local::<RulesRecord>(LIST_ID).await?;
     let Stored { value, revision } = Stored::or_defaults(read);
     let policy = service.policy()?;
@@ -96,7 +96,7 @@ async fn list_rules(service: &Service) -> Result<v1::ListRulesResponse, Refusal>
 }
 
 /// Refuses time rules that would run on waiting tickets as soon as they are stored.
-async fn require_no_backlog(service: &Service, rules: Vec<Rule>) -> Result<(), Refusal> {
+async fn require_no_backlog(service: &Tickets, rules: Vec<Rule>) -> Result<(), Refusal> {
     let query = Kind::Overdue(OverdueQuery { rules });
     let ask = |cell| replica::ask_current(service, cell, query.clone());
     let answers = service.context.store.ask_cells(ask).await;
@@ -116,7 +116,7 @@ async fn require_no_backlog(service: &Service, rules: Vec<Rule>) -> Result<(), R
 }
 
 async fn set_rules(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetRulesRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetRulesResponse, Refusal> {
@@ -165,7 +165,7 @@ async fn set_rules(
 
 /// Returns the messages that a rule would have examined in a ticket.
 async fn past_rule_event(
-    service: &Service,
+    service: &Tickets,
     rule: &Rule,
     ticket: &Ticket,
 ) -> Result<RuleEvent, Refusal> {
@@ -192,7 +192,7 @@ async fn past_rule_event(
 }
 
 async fn try_rule(
-    service: &Service,
+    service: &Tickets,
     rule: &Rule,
     record: TicketRecord,
 ) -> Result<Option<RuleMatch>, Refusal> {
@@ -214,7 +214,7 @@ async fn try_rule(
 }
 
 async fn preview(
-    service: &Service,
+    service: &Tickets,
     request: &v1::PreviewRuleRequest,
     call: &ForwardCall,
 ) -> Result<v1::PreviewRuleResponse, Refusal> {
@@ -246,7 +246,7 @@ async fn preview(
     Ok(v1::PreviewRuleResponse { matches, examined, missing_cells: answers.missing_cells })
 }
 
-async fn stored_macros(service: &Service) -> Result<Stored<MacrosRecord>, Refusal> {
+async fn stored_macros(service: &Tickets) -> Result<Stored<MacrosRecord>, Refusal> {
     let read = service.context.store.get_or_local::<MacrosRecord>(LIST_ID).await?;
     let mut stored = Stored::or_defaults(read);
     let policy = service.policy()?;
@@ -257,7 +257,7 @@ async fn stored_macros(service: &Service) -> Result<Stored<MacrosRecord>, Refusa
 }
 
 async fn list_macros(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ListMacrosRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListMacrosResponse, Refusal> {
@@ -278,7 +278,7 @@ async fn list_macros(
 }
 
 async fn set_macros(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SetMacrosRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetMacrosResponse, Refusal> {
@@ -308,7 +308,7 @@ async fn set_macros(
 
 /// Applies a macro to one ticket, as the caller's own update.
 async fn apply_to(
-    service: &Service,
+    service: &Tickets,
     applied: &Macro,
     request: &v1::ApplyMacroRequest,
     target: &v1::MacroTarget,
@@ -343,7 +343,7 @@ async fn apply_to(
 }
 
 async fn apply_macro(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ApplyMacroRequest,
     call: &ForwardCall,
 ) -> Result<v1::ApplyMacroResponse, Refusal> {

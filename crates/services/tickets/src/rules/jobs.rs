@@ -4,7 +4,7 @@ use channels::Purpose;
 use ports::requests::errors::is_transient;
 use proto_api::v1::{PostNoticeRequest, Refusal};
 
-use crate::Service;
+use crate::Tickets;
 use crate::edit::{APPLIED_MAX, Actor, Edit};
 use crate::model::policy::{self, push_recent};
 use crate::stored::{EntryRecord, Job};
@@ -19,7 +19,7 @@ impl Edit<'_> {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Runs the rules for an event of a conversation on its ticket.
     pub(crate) async fn trigger_rules(&self, job: &Job) -> Result<(), Refusal> {
         let Some(id) = self.ticket_of(&job.subject).await? else {

@@ -19,7 +19,7 @@ use ports::requests::access::visibility::is_listed_in;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::entities::{customer_key, entries_from, parts};
 use crate::model::policy::Policy;
 use crate::search::query::{SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource};
@@ -92,7 +92,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
 
 /// Returns up to `limit` of the best matches in one cell. They can be a moment out of date.
 pub(crate) async fn hits(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     criteria: &Criteria<'_>,
     limit: usize,
@@ -104,7 +104,7 @@ pub(crate) async fn hits(
 /// Counts the matches within `positions` in one cell, and returns the `limit` newest. Unless
 /// `customers` is empty, a match belongs to one of them.
 pub(crate) async fn newest(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     criteria: &Criteria<'_>,
     customers: &[Address],
@@ -357,7 +357,7 @@ fn text(records: &Snapshot, record: &TicketRecord) -> Option<String> {
 }
 
 /// The index includes internal comments. Only staff can search it: customers have no such RPC.
-impl SearchSource for Service {
+impl SearchSource for Tickets {
     fn index(&self) -> &'static str {
         INDEX
     }

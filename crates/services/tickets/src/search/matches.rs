@@ -21,7 +21,7 @@ use crate::v1::{self, TextSpan, TicketFilter, TicketMatch};
 use crate::views::criteria::Criteria;
 use crate::views::list::check_filter;
 use crate::views::replica;
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 const PAGE: PageLimits = PageLimits { default: 25, max: 100 };
 
@@ -66,7 +66,7 @@ fn positions(request: &v1::SearchTicketsRequest, last: Option<Place>, cell: u32)
 
 /// Returns each spelling of the customers that a search is limited to.
 async fn checked_customers(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SearchTicketsRequest,
 ) -> Result<Vec<Address>, Refusal> {
     let mut customers = Vec::new();
@@ -79,7 +79,7 @@ async fn checked_customers(
 }
 
 async fn search(
-    service: &Service,
+    service: &Tickets,
     request: &v1::SearchTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SearchTicketsResponse, Refusal> {
@@ -136,7 +136,7 @@ fn run_of(cell: u32, found: SearchHits) -> Run<String> {
 
 /// Reads a hit's ticket. Returns `None` if it has ceased to match since it was indexed.
 async fn read_match(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     id: &str,
     criteria: &Criteria<'_>,
@@ -170,7 +170,7 @@ async fn read_match(
 /// Reads as much of a ticket as the index has, until the passage is complete. Returns true if the
 /// passage is then from a note.
 async fn consider_comments(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     id: &str,
     passage: &mut Passage<'_>,

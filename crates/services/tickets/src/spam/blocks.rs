@@ -25,7 +25,7 @@ use crate::model::entities::{Dimension, customer_key};
 use crate::model::policy::{is_supervisor, user_of};
 use crate::stored::{BlockRecord, BlockSweep, TicketRecord};
 use crate::v1::{self, Block, BlockKind};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// The length of the list. Every node keeps it in memory, at about 600 bytes for an entry.
 const BLOCKS_MAX: usize = 20_000;
@@ -37,7 +37,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
     v1::RemoveBlockRequest => remove(service, request, call).await,
 });
 
-impl Service {
+impl Tickets {
     /// Returns the record of an entry that the caller adds now. A `duration_ms` of 0 never ends.
     pub(crate) fn new_block(
         &self,
@@ -188,7 +188,7 @@ fn manager(call: &ForwardCall) -> Result<&Principal, Refusal> {
 
 /// Returns the ID and the normal form of what a request names.
 pub(crate) async fn parse(
-    service: &Service,
+    service: &Tickets,
     request: &v1::AddBlockRequest,
 ) -> Result<(String, String), Refusal> {
     let kind = request.kind();
@@ -236,7 +236,7 @@ pub(crate) async fn parse(
 }
 
 async fn add(
-    service: &Service,
+    service: &Tickets,
     request: &v1::AddBlockRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddBlockResponse, Refusal> {
@@ -271,7 +271,7 @@ async fn add(
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ListBlocksRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListBlocksResponse, Refusal> {
@@ -296,7 +296,7 @@ async fn list(
 }
 
 async fn remove(
-    service: &Service,
+    service: &Tickets,
     request: &v1::RemoveBlockRequest,
     call: &ForwardCall,
 ) -> Result<v1::RemoveBlockResponse, Refusal> {

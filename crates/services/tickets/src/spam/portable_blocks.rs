@@ -14,7 +14,7 @@ use kit::{CONTROL_GROUP, Transaction};
 use ports::requests::errors::{field_invalid, internal};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Tickets;
 use crate::spam::blocks::parse;
 use crate::stored::BlockRecord;
 use crate::v1::{AddBlockRequest, Block, BlockKind};
@@ -28,7 +28,7 @@ const KINDS: [(&str, BlockKind); 5] = [
     ("phone", BlockKind::Phone),
 ];
 
-pub(crate) struct Blocks(pub(crate) Arc<Service>);
+pub(crate) struct Blocks(pub(crate) Arc<Tickets>);
 
 impl Blocks {
     /// Returns the entry that an item stands for.

@@ -28,13 +28,13 @@ use proto_internal::raft::v1::ForwardCall;
 use crate::model::policy::parse_id;
 use crate::stored::{CopyCursor, EntryRecord, Exchange, Observed, RoutingState, TicketRecord};
 use crate::v1::{ActorKind, EntryKind, Ticket, TicketStatus, UpdateTicketResponse};
-use crate::{CustomerAccess, Service, TicketSummary};
+use crate::{CustomerAccess, TicketSummary, Tickets};
 
 /// This service and those below it, each registered [as a neighbor](as_neighbor).
 #[derive(Clone)]
 pub struct Neighbors {
     /// The tickets, which have no full-text index.
-    pub tickets: Arc<Service>,
+    pub tickets: Arc<Tickets>,
     lower: channels::testing::Neighbors,
     memory: Arc<MemoryStore>,
 }
@@ -72,7 +72,7 @@ impl Neighbors {
         let lower = channels::testing::Neighbors::start(context, registry, memory);
         let tickets = as_neighbor(context, registry, |context, registry| {
             let context = ServiceContext { privacy: LateBound::default(), ..context.clone() };
-            let service = Service::above(&lower, context, staff);
+            let service = Tickets::above(&lower, context, staff);
             crate::install(&service, registry);
             service
         });
@@ -83,7 +83,7 @@ impl Neighbors {
         Snapshot(self.memory.groups[cell as usize].capture())
     }
 
-    /// Stores or changes a ticket, so that [`Service::get`] returns `summary`. It keeps its timeline. A
+    /// Stores or changes a ticket, so that [`Tickets::get`] returns `summary`. It keeps its timeline. A
     /// staff reply is a further entry, without text.
     ///
     /// # Panics
@@ -189,7 +189,7 @@ impl Neighbors {
     }
 }
 
-impl Service {
+impl Tickets {
     /// Creates the service on top of the lower ones, without registering it.
     pub(crate) fn above(
         lower: &channels::testing::Neighbors,

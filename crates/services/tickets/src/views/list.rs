@@ -26,7 +26,7 @@ use crate::stored::{EntryRecord, Notification, PageQuery, TicketRecord};
 use crate::v1::{self, Ticket, TicketFilter};
 use crate::views::criteria::Criteria;
 use crate::views::{self, replica, scan};
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
 pub(crate) const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
@@ -45,7 +45,7 @@ kit::declare_handlers!(|service: &Shared, request, call| {
         => crate::integration::changes::list(&service.context, request, principal(call)?).await,
 });
 
-fn cell_of(service: &Service, request: &v1::GetTicketRequest) -> Option<u32> {
+fn cell_of(service: &Tickets, request: &v1::GetTicketRequest) -> Option<u32> {
     service.cell_of(&request.ticket_id).or_else(|| conversation_cell(&request.conversation_id))
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn check_filter(filter: &mut TicketFilter) -> Result<(), Refusal> {
 
 /// The tickets that pass a filter and that a caller may see.
 pub(crate) struct Selection<'a> {
-    service: &'a Service,
+    service: &'a Tickets,
     criteria: Criteria<'a>,
 }
 
@@ -87,7 +87,7 @@ fn named_ticket(query: &str, cell: u32) -> Option<String> {
 
 impl<'a> Selection<'a> {
     pub(crate) fn new(
-        service: &'a Service,
+        service: &'a Tickets,
         policy: &'a Policy,
         caller: &'a Principal,
         filter: TicketFilter,
@@ -97,7 +97,7 @@ impl<'a> Selection<'a> {
 
     /// Selects the sub-tasks of a ticket.
     pub(crate) fn subtasks_of(
-        service: &'a Service,
+        service: &'a Tickets,
         policy: &'a Policy,
         caller: &'a Principal,
         parent_id: String,
@@ -282,7 +282,7 @@ fn within_view(view: TicketFilter, given: TicketFilter) -> Result<TicketFilter, 
 }
 
 async fn list(
-    service: &Service,
+    service: &Tickets,
     request: &v1::ListTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketsResponse, Refusal> {
@@ -313,7 +313,7 @@ async fn list(
 }
 
 async fn get(
-    service: &Service,
+    service: &Tickets,
     request: &v1::GetTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketResponse, Refusal> {

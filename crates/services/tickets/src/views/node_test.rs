@@ -23,7 +23,7 @@ use crate::v1::{
     TicketNotification, TicketOrder, TicketStatus, TicketView, WatchInboxRequest,
     WatchInboxResponse,
 };
-use crate::{Service, Shared};
+use crate::{Shared, Tickets};
 
 /// An agent at the site `iad`, who serves [`TRAVEL`].
 pub(crate) const GRACE: &str = "grace-miller";
@@ -126,7 +126,7 @@ impl Node {
     /// Registers the service on `node`.
     pub(crate) fn with(mut node: TestNode, staff: Arc<dyn StaffDirectory>) -> Self {
         let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory);
-        let service = Service::above(&lower, node.context.clone(), staff);
+        let service = Tickets::above(&lower, node.context.clone(), staff);
         crate::install(&service, &mut node.registry);
         Self { node, service, lower }
     }

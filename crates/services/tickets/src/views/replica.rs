@@ -18,7 +18,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::{Query, Records};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::policy::Policy;
 use crate::rules::schedule::count_overdue;
 use crate::search::documents;
@@ -42,12 +42,12 @@ const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
 type AnswerFuture<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
 
 /// Returns a cell's revision, as a quorum confirms it.
-pub(crate) async fn current_revision(service: &Service, cell: u32) -> Result<u64, Refusal> {
+pub(crate) async fn current_revision(service: &Tickets, cell: u32) -> Result<u64, Refusal> {
     Ok(service.context.store.query(cell, Query::Revision, None).await?.revision)
 }
 
 /// Runs a read that is as recent as a query to the store.
-pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFuture<'_> {
+pub(crate) fn ask_current(service: &Tickets, cell: u32, kind: Kind) -> AnswerFuture<'_> {
     Box::pin(async move {
         let min_revision = current_revision(service, cell).await?;
         let query = ReplicaQuery { cell, min_revision, kind: Some(kind) };
@@ -63,7 +63,7 @@ pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFut
 }
 
 /// Runs a read without a quorum.
-async fn ask(service: &Service, query: &ReplicaQuery) -> Result<ReplicaAnswer, Refusal> {
+async fn ask(service: &Tickets, query: &ReplicaQuery) -> Result<ReplicaAnswer, Refusal> {
     match answer(service, query).await {
         Ok(answer) => Ok(answer),
         Err(_) => ask_leader(&service.context, query, CELL_WAIT).await,
@@ -105,7 +105,7 @@ fn read_page(records: &Snapshot, policy: &Policy, query: PageQuery) -> Result<Ti
 }
 
 /// Answers a query from this node's replica. The inbox answers those that follow changes.
-pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> AnswerFuture<'a> {
+pub(crate) fn answer<'a>(service: &'a Tickets, query: &'a ReplicaQuery) -> AnswerFuture<'a> {
     Box::pin(async move {
         let context = &service.context;
         let records = snapshot(context, query).await?;
@@ -139,7 +139,7 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
 
 /// Counts the hits of a search. If the index does not answer, the count says that there may be more.
 async fn count_hits(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     criteria: &Criteria<'_>,
     deadline: Instant,
@@ -153,7 +153,7 @@ async fn count_hits(
 
 /// Counts the views of a query in a snapshot of a cell.
 pub(crate) async fn count_views(
-    service: &Service,
+    service: &Tickets,
     cell: u32,
     records: Records,
     query: &CountQuery,

@@ -11,7 +11,7 @@ use ports::requests::errors::quorum_lost;
 use proto_api::v1::{Principal, Refusal};
 use tokio::time::timeout;
 
-use crate::Service;
+use crate::Tickets;
 use crate::model::policy;
 use crate::stored::{ResidentSearch, SavedViews};
 use crate::v1::TicketView;
@@ -61,7 +61,7 @@ pub(crate) fn search_of<'a>(saved: &'a SavedViews, view_id: &str) -> Option<&'a 
     saved.searches.iter().find(|search| search.view_id == view_id)
 }
 
-impl Service {
+impl Tickets {
     /// Returns the words of a search, or `None` if its cell lacks them.
     pub(crate) async fn load_words(
         &self,
