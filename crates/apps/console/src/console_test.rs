@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use kit::{
     AddressBook, CONTROL_GROUP, PeerHandler, Registry, ServiceContext, Transaction, testing,
 };
 use proto_api::v1::Refusal;
 use tickets::v1::{ActorKind, MailHeaders, TicketEntry};
-use tokio::sync::watch;
 use tower::ServiceExt as _;
 
 use crate::inbox_page::unfolded_mails;
@@ -23,14 +23,31 @@ fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
     let cluster = testing::MemoryCluster::default();
     cluster.nodes.lock()[0].advertised = "http://127.0.0.1:7400".to_owned().into();
     context.cluster = Arc::new(cluster);
-    (start_in(&context, dev_credentials), memory)
+    (start_in(&context, &memory, dev_credentials), memory)
 }
 
-fn start_in(context: &ServiceContext, dev_credentials: bool) -> Arc<Console> {
-    let mut registry = Registry::default();
-    let widgets = contact::widget::register(context, &mut registry, watch::channel(None).1);
+fn start_in(
+    context: &ServiceContext,
+    memory: &Arc<testing::MemoryStore>,
+    dev_credentials: bool,
+) -> Arc<Console> {
+    let registry = &mut Registry::default();
+    let staff = auth::staff_directory(context);
+    let lower = tickets::testing::Neighbors::start(context, registry, memory, staff.clone());
+    let widgets = contact::testing::start(context, registry, &lower, staff).widgets;
+    let deps = auth::AuthDeps {
+        audit: Arc::new(testing::MemoryAuditLog::default()),
+        dev_credentials,
+        is_staying: Arc::new(|| true),
+        has_format_11: Arc::new(|| true),
+        customers: lower.customers.clone(),
+        channels: lower.channels.clone(),
+    };
+    // Only an identity provider would make this wait.
+    let auth = auth::register(context, registry, deps).now_or_never().unwrap().unwrap();
+
     let node = LocalNode { dev_credentials, control: Box::new(Arc::default) };
-    register(context, &mut registry, node, widgets)
+    register(context, registry, node, widgets, lower.channels.clone(), auth)
 }
 
 async fn send(request: request::Builder) -> Response {
@@ -125,7 +142,7 @@ async fn asset_of_another_version_comes_from_a_node_that_runs_it() {
     let cluster = testing::MemoryCluster::default();
     cluster.nodes.lock().push(testing::reachable_node("iad-n1", "iad"));
     context.cluster = Arc::new(cluster);
-    let console = start_in(&context, false);
+    let console = start_in(&context, &memory, false);
     let own = format!("{}/app/main.js", console.files.version());
     assert!(console.handle(own.into()).await.is_ok());
     assert!(console.handle("v-2/app/main.js".into()).await.is_err());

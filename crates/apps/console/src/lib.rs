@@ -38,6 +38,8 @@ mod texts_test;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use auth::Auth;
+use channels::Channels;
 use contact::widget::Widgets;
 use kit::{PeerHandler, Registry, ServiceContext, SiteAddress};
 use topology::ControlState;
@@ -75,6 +77,8 @@ pub struct Console {
     context: ServiceContext,
     node: LocalNode,
     widgets: Arc<Widgets>,
+    channels: Arc<Channels>,
+    auth: Arc<Auth>,
     files: files::Files,
     other_versions: other_versions::OtherVersions,
 }
@@ -85,12 +89,15 @@ pub fn register(
     registry: &mut Registry,
     node: LocalNode,
     widgets: Arc<Widgets>,
+    channels: Arc<Channels>,
+    auth: Arc<Auth>,
 ) -> Arc<Console> {
-    kit::use_links!(registry, context.links, [channels, people]);
     let console = Arc::new(Console {
         context: context.clone(),
         node,
         widgets,
+        channels,
+        auth,
         files: files::Files::default(),
         other_versions: other_versions::OtherVersions::default(),
     });

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use kit::{CONTROL_GROUP, Channels, DisplayName, Snapshot, Store, Transaction, group_name};
+use channels::Channels;
+use kit::{CONTROL_GROUP, DisplayName, Snapshot, Store, Transaction, group_name};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -36,9 +37,9 @@ pub(crate) fn list(console: &Console) -> Result<ListNamesResponse, Refusal> {
     let mut names = Names::new();
     if let Some(config) = context.cluster.routing_config() {
         names.extend(configured_names(&config, &state));
-        names.extend(channel_names(&config, &*context.links.channels.get()?));
+        names.extend(channel_names(&config, &console.channels));
     }
-    for user in context.links.people.get()?.everyone()? {
+    for user in console.auth.everyone()? {
         names.insert((NameKind::User, user.name), user.display_name);
     }
     let stored = stored_names(&context.store.local_control())?;
@@ -93,7 +94,7 @@ fn configured_names(config: &RoutingConfig, state: &ControlState) -> Names {
 }
 
 /// Names each connected account as customers know it, unless that would not tell two apart.
-fn channel_names(config: &RoutingConfig, channels: &dyn Channels) -> Names {
+fn channel_names(config: &RoutingConfig, channels: &Channels) -> Names {
     let mut accounts_by_name = BTreeMap::<String, Vec<String>>::new();
     for account in config.channel_accounts.keys() {
         let Some(info) = channels.info(account.as_str()) else {

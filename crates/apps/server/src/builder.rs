@@ -498,7 +498,8 @@ fn service_context(
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
-        links: kit::Links { site_uses: inner.site_uses.clone(), ..Default::default() },
+        privacy: kit::LateBound::default(),
+        extensions: kit::Extensions { site_uses: inner.site_uses.clone(), ..Default::default() },
         peers: cluster.clone(),
         problems: inner.node_status.problems.clone(),
         cluster: cluster.clone(),
@@ -733,7 +734,8 @@ pub(crate) async fn build_node(
         &deps,
     )
     .await?;
-    inner.queue_tickets.set(Arc::downgrade(&features.tickets.queues)).ok();
+    let queue_tickets: Arc<dyn ports::QueueTickets> = features.tickets.clone();
+    inner.queue_tickets.set(Arc::downgrade(&queue_tickets)).ok();
     let clients =
         serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();
@@ -767,6 +769,8 @@ pub(crate) async fn build_node(
         services: context,
         live: deps.live,
         address_service: features.addresses,
+        files: features.files,
+        channels: features.channels,
     });
     let NodeServices { proposer, control_sync, scoped_client, node_status, .. } = inner;
     spawn_readiness(&running, &node_status, control_sync, scoped_client);
@@ -788,8 +792,11 @@ fn spawn_tasks(
     let node_status = aggregator.node_status.clone();
     spawn_timekeeping(env, running, &node_status, dir.clone());
     let services = running.services.clone();
+    let files = running.files.clone();
     let reconciler = Reconciler {
-        handover: Box::new(move |name| Box::pin(crate::leaving::handover(services.clone(), name))),
+        handover: Box::new(move |name| {
+            Box::pin(crate::leaving::handover(services.clone(), files.clone(), name))
+        }),
         env: env.clone(),
         group: control.group.clone(),
         proposer,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cluster::bootstrap::{NodeError, site_names, two_sites};
 use cluster::control_plane::Handover;
+use files::Files;
 use kit::{ServiceContext, SiteUses, Snapshot};
 use platform::Env;
 use types::ids::NodeId;
@@ -62,12 +63,15 @@ pub(crate) fn site_uses(declared: SiteUses) -> cluster::control_plane::SiteUses 
 }
 
 /// Returns the state of the files and the sends of the leaving node with this name.
-pub(crate) async fn handover(services: ServiceContext, name: String) -> Handover {
-    let files = &services.links.stored_files;
+pub(crate) async fn handover(
+    services: ServiceContext,
+    files: Arc<Files>,
+    name: String,
+) -> Handover {
     match files::has_handed_over(&services, &name).await {
         Some(true) => Handover::Done,
         Some(false) => Handover::InProgress,
-        None if files.get().is_ok_and(|files| !files.depend_on(&name)) => Handover::Dispensable,
+        None if !files.depend_on(&name) => Handover::Dispensable,
         None => Handover::Stranded,
     }
 }

@@ -5,12 +5,23 @@ use std::sync::Arc;
 
 use admin::cluster_keys::KeyHost as _;
 use api::Edge;
+use auth::Auth;
+use channels::Channels;
 use cluster::bootstrap::NodeError;
 use cluster::cells::CellHost;
 use cluster::control_state::RoutingConfigWatch;
-use kit::{ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, Store};
+use contact::Widgets;
+use customers::Customers;
+use files::Files;
+use kit::{
+    ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, StaffDirectory,
+    StaffUser, Store,
+};
 use ports::requests::methods::MethodTable;
 use ports::{AuditLog, Authenticator};
+use proto_api::v1::Refusal;
+use self_service::Knowledge;
+use tickets::Tickets;
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
@@ -27,10 +38,11 @@ pub(crate) struct Services {
     pub(crate) store: Store,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
-    pub(crate) tickets: tickets::Ports,
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) channels: Arc<Channels>,
     pub(crate) consents: Arc<dyn ports::Consents>,
     pub(crate) address_forms: Arc<dyn api::AddressForms>,
-    files: Arc<dyn ports::FileDescriptions>,
+    pub(crate) files: Arc<Files>,
     pub(crate) addresses: admin::addresses::AddressService,
     /// The web pages, and the browser origins that may call the API.
     pub(crate) console: Arc<Console>,
@@ -41,7 +53,7 @@ pub(crate) struct Services {
 }
 
 /// Gives the edge the forms that the services have for addresses.
-struct AccountForms(ServiceContext);
+struct AccountForms(Arc<Customers>);
 
 #[async_trait::async_trait]
 impl api::AddressForms for AccountForms {
@@ -56,6 +68,7 @@ fn auth_deps(
     node: &LocalNode,
     audit: Arc<dyn AuditLog>,
     keys: Arc<ConnectedKeys>,
+    desk: &HelpDesk,
 ) -> auth::AuthDeps {
     let name = context.node_name.clone();
     let control = keys.control.clone();
@@ -63,6 +76,8 @@ fn auth_deps(
     let is_staying =
         move || keys.members().into_iter().any(|member| member.name == name && !member.is_leaving);
     auth::AuthDeps {
+        customers: desk.customers.clone(),
+        channels: desk.channels.clone(),
         audit,
         dev_credentials: node.dev_credentials,
         is_staying: Arc::new(is_staying),
@@ -76,6 +91,122 @@ fn acme_port(deps: &NodeDeps) -> Option<admin::addresses::ApiPort> {
     Some(admin::addresses::ApiPort { tls: deps.acme_tls.clone()?, report_life })
 }
 
+/// Lets imports add staff. `migration` cannot depend on `auth`, which needs the engine's `codec`.
+struct People(Arc<Auth>);
+
+#[async_trait::async_trait]
+impl migration::People for People {
+    async fn import(&self, email: &str, display_name: &str) -> Result<String, Refusal> {
+        self.0.import_person(email, display_name).await
+    }
+
+    fn everyone(&self) -> Result<Vec<StaffUser>, Refusal> {
+        self.0.everyone()
+    }
+}
+
+/// The services that serve customers, as far as the rest of the node needs them.
+struct HelpDesk {
+    files: Arc<Files>,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
+    tickets: Arc<Tickets>,
+    widgets: Arc<Widgets>,
+    knowledge: Arc<Knowledge>,
+}
+
+/// What the node gives to the services of [`HelpDesk`].
+struct HelpDeskDeps {
+    staff: Arc<dyn StaffDirectory>,
+    audit: Arc<dyn AuditLog>,
+    customers: Arc<Customers>,
+    adapters: Vec<Arc<dyn channel_adapter::AdapterFactory>>,
+    replicas: Arc<LocalReplicas>,
+    routing_config: RoutingConfigWatch,
+}
+
+/// Registers the services that serve customers and manage agents. Each one receives only earlier ones.
+fn register_help_desk(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: HelpDeskDeps,
+) -> io::Result<HelpDesk> {
+    let HelpDeskDeps { staff, audit, customers, adapters, replicas, routing_config } = deps;
+
+    let files = files::register(context, registry);
+    let channels =
+        channels::register(context, registry, files.clone(), customers.clone(), adapters);
+
+    let deps = tickets::Deps {
+        staff: staff.clone(),
+        cells: replicas.clone(),
+        files: files.clone(),
+        customers: customers.clone(),
+        channels: channels.clone(),
+    };
+    let tickets = tickets::register(context, registry, deps);
+
+    let deps =
+        reports::Deps { staff: staff.clone(), placement: replicas, channels: channels.clone() };
+    let reports::Reports { reporting, regions } = reports::register(context, registry, deps);
+
+    let deps = contact::Deps {
+        staff: staff.clone(),
+        routing_config,
+        customers: customers.clone(),
+        channels: channels.clone(),
+        tickets: tickets.clone(),
+        reporting: reporting.clone(),
+        regions: regions.clone(),
+    };
+    let contact::Contact { widgets, incidents } = contact::register(context, registry, deps);
+
+    let deps = self_service::Deps {
+        staff: staff.clone(),
+        audit,
+        files: files.clone(),
+        customers: customers.clone(),
+        channels: channels.clone(),
+        tickets: tickets.clone(),
+        widgets: widgets.clone(),
+    };
+    let self_service::SelfService { models, knowledge } =
+        self_service::register(context, registry, deps);
+
+    let sip = context.config.borrow().listen.sip();
+    let deps = voice::Deps {
+        sip: sip.map_err(io::Error::other)?,
+        files: files.clone(),
+        customers: customers.clone(),
+        tickets: tickets.clone(),
+        incidents,
+        models,
+    };
+    voice::register(context, registry, deps)?;
+
+    let deps = workforce::Deps { staff, tickets: tickets.clone(), reporting, regions };
+    workforce::register(context, registry, deps);
+
+    Ok(HelpDesk { files, customers, channels, tickets, widgets, knowledge })
+}
+
+fn migration_deps(desk: &HelpDesk, auth: Arc<Auth>) -> migration::Deps {
+    migration::Deps {
+        customers: desk.customers.clone(),
+        channels: desk.channels.clone(),
+        people: Arc::new(People(auth)),
+        owners: migration::Owners {
+            articles: desk.knowledge.clone(),
+            blocks: tickets::portable_blocks(&desk.tickets),
+            customers: desk.customers.clone(),
+            erasures: customers::portable_erasures(&desk.customers),
+            opt_outs: desk.channels.clone(),
+            replies: tickets::portable_replies(&desk.tickets),
+            threads: desk.tickets.clone(),
+        },
+    }
+}
+
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
@@ -87,50 +218,45 @@ pub(crate) async fn start(
     node_deps: &NodeDeps,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
-    let audit = admin::audit::register(context, &mut registry).await?;
+    let customers = customers::register(context, &mut registry);
+    let audit = admin::audit::register(context, &mut registry, customers.clone()).await?;
     assert!(keys.audit.set(audit.clone()).is_ok(), "a node starts its services once");
-    let deps = auth_deps(context, &node, audit.clone(), keys.clone());
-    let authenticator = auth::register(context, &mut registry, deps).await?;
     let staff = auth::staff_directory(context);
-    admin::cluster_keys::register(context, &mut registry, keys, staff.clone());
-    let addresses =
-        admin::addresses::register(context, &mut registry, acme_port(node_deps)).await?;
-    admin::backup::register(context, &mut registry, replicas.clone());
-    admin::webhooks::register(context, &mut registry).await?;
-    let is_dev = node.dev_credentials;
-    let widgets = contact::widget::register(context, &mut registry, routing_config);
-    let console = web_console::register(context, &mut registry, node, widgets.clone());
-    tickets::desk::register(context, &mut registry, staff.clone());
-    workforce::team_chat::register(context, &mut registry, staff.clone());
-    reports::wallboard::register(context, &mut registry);
-    let files = files::register(context, &mut registry);
-    customers::register(context, &mut registry);
+
     let mut adapters = channel_mail::factories();
     adapters.extend(channel_messengers::factories());
-    adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
+    adapters.extend(channel_simulator::register(context, &mut registry, node.dev_credentials));
     adapters.extend(node_deps.mode.adapter.clone());
-    channels::register(context, &mut registry, adapters);
-    contact::callbacks::register(context, &mut registry);
-    let sip = context.config.borrow().listen.sip();
-    voice::hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
-    voice::register(context, &mut registry);
-    let tickets = tickets::register(context, &mut registry, staff.clone());
-    self_service::knowledge::register(context, &mut registry, staff.clone());
-    self_service::bots::register(context, &mut registry, audit.clone());
-    self_service::assist::register(context, &mut registry);
-    contact::surveys::register(context, &mut registry, staff.clone());
-    reports::reporting::register(context, &mut registry, staff.clone(), replicas.clone());
-    workforce::forecasting::register(context, &mut registry);
-    reports::regions::register(context, &mut registry);
-    workforce::schedules::register(context, &mut registry, staff.clone());
-    workforce::quality::register(context, &mut registry, staff.clone());
-    workforce::coaching::register(context, &mut registry);
-    migration::register(context, &mut registry);
-    tickets::search::register(context, replicas);
-    contact::incidents::register(context, &mut registry, staff);
+    let deps = HelpDeskDeps {
+        staff: staff.clone(),
+        audit: audit.clone(),
+        customers,
+        adapters,
+        replicas: replicas.clone(),
+        routing_config,
+    };
+    let desk = register_help_desk(context, &mut registry, deps)?;
+
+    let deps = auth_deps(context, &node, audit.clone(), keys.clone(), &desk);
+    let auth = auth::register(context, &mut registry, deps).await?;
+    migration::register(context, &mut registry, migration_deps(&desk, auth.clone()));
+    let console = web_console::register(
+        context,
+        &mut registry,
+        node,
+        desk.widgets.clone(),
+        desk.channels.clone(),
+        auth.clone(),
+    );
+
+    admin::cluster_keys::register(context, &mut registry, keys, staff);
+    let addresses =
+        admin::addresses::register(context, &mut registry, acme_port(node_deps)).await?;
+    admin::backup::register(context, &mut registry, replicas, desk.files.clone());
+    admin::webhooks::register(context, &mut registry).await?;
     // Last, because a purge must find the local copies of every other service.
     admin::retention::register(context, &mut registry, storage);
-    registry.check_links().map_err(NodeError::MissingLink)?;
+
     kit::report_disk_room(context);
     let unusable_proxy = platform::outbound::proxy::addresses(&context.env.proxy).err();
     context.problems.set("proxy", unusable_proxy.map(|error| error.to_string()));
@@ -138,12 +264,13 @@ pub(crate) async fn start(
         methods: registry.methods,
         api: context.api.clone(),
         store: context.store.clone(),
-        authenticator,
+        authenticator: auth,
         audit,
-        tickets,
-        consents: widgets,
-        address_forms: Arc::new(AccountForms(context.clone())),
-        files,
+        tickets: desk.tickets,
+        channels: desk.channels,
+        consents: desk.widgets,
+        address_forms: Arc::new(AccountForms(desk.customers)),
+        files: desk.files,
         addresses,
         console,
         routes: registry.routes,
@@ -166,7 +293,7 @@ pub(crate) fn connect(
         Arc::new(CellDispatcher { store: services.store.clone(), methods: methods.clone() });
     cells.set_services(&for_cells);
     cells.set_audit_log(&services.audit);
-    cells.set_privacy(&services.tickets.privacy);
-    cells.set_files(&services.files);
+    cells.set_privacy(&(services.tickets.clone() as _));
+    cells.set_files(&(services.files.clone() as _));
     [for_services, for_cells]
 }

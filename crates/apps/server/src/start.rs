@@ -77,6 +77,8 @@ pub(crate) struct RunningNode {
     pub(crate) services: kit::ServiceContext,
     /// Keeps the API available to the services, which hold only a weak reference.
     pub(crate) _dispatchers: [Arc<dyn kit::Dispatcher>; 2],
+    pub(crate) files: Arc<files::Files>,
+    pub(crate) channels: Arc<channels::Channels>,
     pub(crate) live: LiveConfig,
     pub(crate) address_service: admin::addresses::AddressService,
     /// Holds the data directory lock until shutdown completes.
@@ -150,6 +152,16 @@ impl Node {
     /// Returns the facilities that this node provides to its services.
     pub fn service_context(&self) -> &kit::ServiceContext {
         &self.running.services
+    }
+
+    /// Returns this node's store of files.
+    pub fn files(&self) -> Arc<files::Files> {
+        self.running.files.clone()
+    }
+
+    /// Returns this node's channels.
+    pub fn channels(&self) -> Arc<channels::Channels> {
+        self.running.channels.clone()
     }
 
     /// Returns the manager of this node's cell replicas.

@@ -36,6 +36,6 @@ pub fn register(
     }
     let factory = Arc::new(adapter::Factory(context.store.clone()));
     let personal_data: Arc<dyn PersonalData> = factory.clone();
-    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
     Some(factory)
 }

@@ -91,7 +91,7 @@ async fn id_in_the_providers_response_is_an_alias_of_the_recipient() {
     assert_eq!([sent.recipient, sent.text], [WA_ID, "de nada"]);
 
     // An export or an erasure of the alias reaches the customer too.
-    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = node.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let holders = data.holders(&format!("+{WA_ID}")).await.unwrap();
     let holders = Vec::from_iter(holders.into_iter().map(|holder| holder.identity));
     assert_eq!(holders, [identity(CHAT, "5511987654321")]);
@@ -108,7 +108,7 @@ async fn alias_that_has_written_before_becomes_the_same_customer() {
     node.write(CHAT, WA_ID, "obrigada").await;
     assert_eq!(node.texts("c1-2"), ["obrigada"]);
     let both = [identity(CHAT, WA_ID), identity(CHAT, "5511987654321")];
-    assert_eq!(*node.world.people.lock(), [both]);
+    assert_eq!(node.people(), [both]);
 }
 
 #[tokio::test(start_paused = true)]

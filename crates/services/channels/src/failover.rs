@@ -11,14 +11,15 @@ pub(crate) mod health;
 pub(crate) mod relay;
 mod routing;
 
-use kit::{DAY_MS, HOUR_MS, MINUTE_MS, Stored, Thread, Transaction};
+use kit::{DAY_MS, HOUR_MS, MINUTE_MS, Stored, Transaction};
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{CustomerTranscriptItem, GetTranscriptRequest, Refusal};
 
+use crate::Thread;
 use crate::model::{WEEK_MS, identity_id};
 use crate::outbound::rules::{self, SendRestriction};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Contact, LastInbound, Purpose, Queued, Routing};
 use crate::v1::{Route, RouteChangeCause};
 
@@ -45,7 +46,7 @@ pub(crate) struct RouteDecision {
 
 /// One decision about one ticket.
 struct Rerouting<'a> {
-    service: &'a Service,
+    service: &'a Channels,
     thread: Thread,
     routing: Routing,
     /// The first messages in the outbox.
@@ -54,7 +55,7 @@ struct Rerouting<'a> {
     started_ms: u64,
 }
 
-impl Service {
+impl Channels {
     /// Brings a ticket's route up to date, given its first messages in the outbox.
     pub(crate) async fn update_route(
         &self,
@@ -63,7 +64,7 @@ impl Service {
         queue: &[Stored<Queued>],
     ) -> Result<RouteDecision, Refusal> {
         let store = &self.context.store;
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         let (thread, stored, last_inbound) = futures::try_join!(
             tickets.thread(ticket_id),
             store.get::<Routing>(cell, ticket_id),

@@ -1,4 +1,4 @@
-//! One node at each of two or three sites, with a fake engine, fake providers and fake links.
+//! One node at each of two or three sites, with a fake engine, fake providers and fake tickets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_adapter::*;
+use customers::CustomerProfile;
 use kit::testing::{self, MemoryCluster, MemoryStore, reachable_node};
-use kit::{
-    Address, CustomerProfile, Delivery, Envelope, OutboxMessage, PeerHandler, PeerHandlers,
-    ServiceContext, Transaction, locate_conversation,
-};
+use kit::{Address, PeerHandler, PeerHandlers, ServiceContext, Transaction, locate_conversation};
 use parking_lot::Mutex;
 use platform::WallClock;
 use platform::memory::ManualClock;
@@ -20,14 +18,15 @@ use ports::requests::methods::Handlers;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState, ErrorReason, Refusal, author};
 use proto_internal::raft::v1::ForwardCall;
-use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
 
+use crate::failover::relay;
 use crate::model::{identity, ticket_cell};
 use crate::outbound::delivery::GetTicketRequest;
 use crate::tickets_test::Ticket;
-use crate::v1;
+use crate::{Channels, Delivery, Envelope, OutboxMessage, v1};
 
 /// A messenger with a reply window of an hour and a quota of 5.
 pub(crate) const CHAT: &str = "app-cn";
@@ -101,7 +100,7 @@ pub(crate) struct Provider {
     /// The results of the checks besides the probe.
     pub(crate) checks: Vec<Check>,
     pub(crate) check_count: usize,
-    /// What every download returns.
+    /// What every download returns. If it is empty, each reference has an image of its own.
     pub(crate) download: Bytes,
     /// The error of every poll, which a probe does not see.
     pub(crate) poll_error: Option<ProviderError>,
@@ -134,17 +133,15 @@ pub(crate) struct World {
     /// True while no lookup finds a ticket, as if none had been created yet.
     pub(crate) hides_tickets: Mutex<bool>,
     pub(crate) envelopes: Mutex<Vec<Envelope>>,
-    /// The files that `put_mail` has stored, by ID.
-    pub(crate) mail_files: Mutex<BTreeMap<String, Bytes>>,
-    /// Groups of identities that are the same person.
-    pub(crate) people: Mutex<Vec<Vec<Address>>>,
     /// The engine's answers to the next requests that open a conversation, last first.
     pub(crate) refusals: Mutex<Vec<Refusal>>,
     /// The engine's answer to every request that would start a conversation.
     pub(crate) queue_refusal: Mutex<Option<Refusal>>,
     /// The engine's answers to the next requests to `Send`.
     pub(crate) send_refusals: Mutex<Vec<Refusal>>,
-    /// The answer to every request to store a file.
+    /// How long it takes to copy a file to another node.
+    pub(crate) file_time: Mutex<Duration>,
+    /// The answer of other nodes to every request to store a file.
     pub(crate) file_refusal: Mutex<Option<Refusal>>,
     /// True to lose the response of the next call to another node.
     pub(crate) loses_response: Mutex<bool>,
@@ -172,93 +169,7 @@ impl WallClock for RunningClock {
     }
 }
 
-#[async_trait::async_trait]
-impl kit::Customers for World {
-    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let person =
-            self.people.lock().iter().find(|identities| identities.contains(identity)).cloned();
-        Ok(person.map(|person| CustomerProfile {
-            verified: person.into_iter().filter(|other| other != identity).collect(),
-            language: "de".to_owned(),
-            ..CustomerProfile::default()
-        }))
-    }
-
-    async fn caller_name(&self, identity: &Address) -> Result<String, Refusal> {
-        Ok(if identity.customer == "ann" { "Dr. Ann Li" } else { "" }.to_owned())
-    }
-
-    async fn link(&self, identities: &[Address]) -> Result<(), Refusal> {
-        self.link_mailboxes(identities).await
-    }
-
-    async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
-        self.people.lock().push(identities.to_vec());
-        Ok(())
-    }
-}
-
-#[async_trait::async_trait]
-impl kit::Files for World {
-    fn size_bytes_max(&self) -> u64 {
-        1024
-    }
-
-    async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<api::Attachment, Refusal> {
-        self.file_refusal.lock().clone().map_or(Ok(()), Err)?;
-        if name.starts_with("slow") {
-            wait(1).await;
-        }
-        if name.ends_with(".exe") {
-            return Err(refusal(ErrorReason::NotAllowed, "the type is not allowed"));
-        }
-        let size_bytes = if name.ends_with(".mp4") { 24 << 20 } else { 0 };
-        Ok(api::Attachment { id: name.to_owned(), size_bytes, ..Default::default() })
-    }
-
-    async fn put_mail(
-        &self,
-        _: &Address,
-        _: &str,
-        bytes: Bytes,
-    ) -> Result<api::Attachment, Refusal> {
-        self.file_refusal.lock().clone().map_or(Ok(()), Err)?;
-        let mut files = self.mail_files.lock();
-        let id = files.len().to_string();
-        files.insert(id.clone(), bytes);
-        Ok(api::Attachment { id, ..Default::default() })
-    }
-
-    fn small_mail(&self, _: &str, bytes: &Bytes) -> Option<kit::SmallFile> {
-        let id = kit::short_hash(&[&String::from_utf8_lossy(bytes)]);
-        let attachment = api::Attachment { id, ..Default::default() };
-        let is_small = !bytes.is_empty() && self.file_refusal.lock().is_none();
-        is_small.then(|| kit::SmallFile { attachment, bytes: bytes.clone() })
-    }
-
-    async fn add_small(
-        &self,
-        _: &mut kit::Transaction,
-        _: u32,
-        _: &Address,
-        file: &kit::SmallFile,
-        _: &str,
-    ) -> Result<(), Refusal> {
-        self.mail_files.lock().insert(file.attachment.id.clone(), file.bytes.clone());
-        Ok(())
-    }
-
-    async fn get(&self, _: &Address, id: &str) -> Result<(api::Attachment, Bytes), Refusal> {
-        let bytes = self.mail_files.lock().get(id).cloned();
-        Ok((api::Attachment::default(), bytes.unwrap_or_default()))
-    }
-
-    fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
-        Ok(id.to_owned())
-    }
-}
-
-impl kit::VisitorTokens for World {
+impl crate::VisitorTokens for World {
     fn issue(&self, customer: &Address, id: &str) -> Result<(String, u64), Refusal> {
         Ok((format!("{} {id}", customer.customer), 1))
     }
@@ -288,6 +199,10 @@ impl kit::Peers for Site {
     ) -> Result<Bytes, Refusal> {
         let index = SITES.iter().position(|site| *site == node).unwrap_or(0);
         let call = self.world.peers[index].handle(method, request);
+        if method != relay::METHOD {
+            self.world.copy_file().await?;
+            return call.await;
+        }
         let response = tokio::time::timeout(limit, call).await.map_err(|_| quorum_lost())?;
         if std::mem::take(&mut *self.world.loses_response.lock()) {
             return Err(quorum_lost());
@@ -377,11 +292,15 @@ impl Adapter for Site {
         Ok(Polled { events, cursor: inbox.len().to_string() })
     }
 
-    async fn download(&self, _: &str, _: usize) -> Result<Bytes, ProviderError> {
+    async fn download(&self, reference: &str, _: usize) -> Result<Bytes, ProviderError> {
         self.reach().await?;
         let (time, result) = self.world.provider(&self.account, |provider| {
             provider.downloads += 1;
-            let bytes = provider.download.clone();
+            let bytes = if provider.download.is_empty() {
+                image(reference.as_bytes())
+            } else {
+                provider.download.clone()
+            };
             (provider.download_time, provider.download_error.clone().map_or(Ok(bytes), Err))
         });
         if !time.is_zero() {
@@ -460,6 +379,11 @@ impl Site {
     }
 }
 
+/// Returns a PNG file that ends with `data`.
+pub(crate) fn image(data: &[u8]) -> Bytes {
+    [files::testing::PNG, data].concat().into()
+}
+
 /// Returns a failure that counts against a provider's health.
 pub(crate) fn outage(summary: &str) -> ProviderError {
     ProviderError::account(Cause::Unreachable, Retry::Backoff, summary)
@@ -492,6 +416,15 @@ impl World {
 
     pub(crate) fn group(&self, group: u32) -> &testing::MemoryGroup {
         &self.memory.get().unwrap().groups[group as usize]
+    }
+
+    /// Delays or refuses the copy of a file to another node.
+    async fn copy_file(&self) -> Result<(), Refusal> {
+        let time = *self.file_time.lock();
+        if !time.is_zero() {
+            sleep(time).await;
+        }
+        self.file_refusal.lock().clone().map_or(Ok(()), Err)
     }
 
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Conversation) -> T) -> Result<T, Refusal> {
@@ -662,6 +595,7 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
 
 pub(crate) struct Fixture {
     node: TestNode,
+    pub(crate) service: Arc<Channels>,
     pub(crate) world: Arc<World>,
     router: axum::Router,
     pub(crate) second: TestNode,
@@ -730,22 +664,29 @@ impl Fixture {
                 node_name: SITES[index].to_owned(),
                 site: SITES[index].to_owned(),
                 peers: site.clone(),
-                links: Default::default(),
+                data_dir: format!("/{}", SITES[index]).into(),
+                extensions: Default::default(),
                 sends: Default::default(),
                 ..base.context.clone()
             });
-            provide!(node, world, [files, tickets, customers, visitor_tokens]);
+            let files = files::testing::start(&node.context, &mut node.registry);
+            let customers = customers::testing::start(&node.context, &mut node.registry);
             let mut factories = channel_mail::factories();
             factories.push(Arc::new(Site { spec: &SMS_SPEC, ..Site::clone(&site) }));
             factories.push(Arc::new(Site { spec: &WHATSAPP_SPEC, ..Site::clone(&site) }));
             factories.push(site);
-            crate::register(&node.context, &mut node.registry, factories);
-            node
+            let service =
+                crate::register(&node.context, &mut node.registry, files, customers, factories);
+            service.tickets.set(&(world.clone() as _));
+            service.visitor_tokens.set(&(world.clone() as _));
+            (node, service)
         });
-        let (node, second, third) = (nodes.next().unwrap(), nodes.next().unwrap(), nodes.next());
+        let (node, service) = nodes.next().unwrap();
+        let (second, _) = nodes.next().unwrap();
+        let third = nodes.next().map(|(node, _)| node);
         node.start_runner();
         let router = node.registry.routes[0].clone();
-        let fixture = Self { node, world, router, second, _third: third };
+        let fixture = Self { node, service, world, router, second, _third: third };
         fixture.call(fixture.setting(CHAT, &[MAIL, WEB])).await.unwrap();
         fixture.call(fixture.setting(MAIL, &[])).await.unwrap();
         wait(1).await;
@@ -853,7 +794,7 @@ impl Fixture {
 
     pub(crate) async fn enqueue(&self, message: OutboxMessage) {
         let mut writes = Transaction::default();
-        self.context.links.channels.get().unwrap().enqueue(&mut writes, &message);
+        self.service.enqueue(&mut writes, &message);
         writes.use_reserve();
         let cell = ticket_cell(&message.thread).unwrap_or(1);
         self.context.store.commit(cell, writes).await.unwrap().unwrap();
@@ -883,7 +824,31 @@ impl Fixture {
 
     /// Verifies that a customer on [`CHAT`] also has another identity.
     pub(crate) fn link(&self, customer: &str, account: &str, address: &str) {
-        self.world.people.lock().push(vec![identity(CHAT, customer), identity(account, address)]);
+        self.link_all(&[identity(CHAT, customer), identity(account, address)]);
+    }
+
+    /// Verifies that these identities are one person, who speaks German.
+    pub(crate) fn link_all(&self, identities: &[Address]) {
+        let profile = CustomerProfile {
+            verified: identities.to_vec(),
+            language: "de".to_owned(),
+            ..CustomerProfile::default()
+        };
+        customers::testing::add_profile(&self.service.customers, &self.memory, &profile);
+    }
+
+    pub(crate) fn unlink_all(&self) {
+        customers::testing::remove_profiles(&self.memory);
+    }
+
+    /// Returns the identities of each profile.
+    pub(crate) fn people(&self) -> Vec<Vec<Address>> {
+        customers::testing::profiles(&self.memory)
+    }
+
+    /// Returns the content of a customer's file.
+    pub(crate) async fn file(&self, owner: &Address, id: &str) -> Bytes {
+        self.service.files.get(owner, id).await.unwrap().1
     }
 
     pub(crate) fn set_down(&self, account: &str, is_down: bool) {

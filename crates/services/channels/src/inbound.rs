@@ -1,6 +1,6 @@
 //! Stores a provider's events: messages in their tickets' conversations, and the rest as records.
 //!
-//! A poll or a webhook hands its events to [`Service::accept_all`], and [`Service::accept`] names the
+//! A poll or a webhook hands its events to [`Channels::accept_all`], and [`Channels::accept`] names the
 //! steps of each message.
 //!
 //! A message or a file that is refused for now goes to `held`, so that it blocks nothing. One that
@@ -14,6 +14,7 @@ pub(crate) mod acknowledgment;
 pub(crate) mod compose;
 #[cfg(test)]
 mod downloads_test;
+pub(crate) mod envelope;
 pub(crate) mod files;
 pub(crate) mod health;
 pub(crate) mod held;
@@ -34,17 +35,16 @@ pub(crate) mod screening;
 pub(crate) mod senders;
 mod threads;
 pub(crate) mod trail;
+pub(crate) mod unverified_access;
 pub(crate) mod webhook;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use ::files::SmallFile;
 use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
-use kit::{
-    CONTROL_GROUP, Channels as _, Envelope, Headroom, SmallFile, Thread, Transaction,
-    UnverifiedAccess, locate_conversation, not_allowed,
-};
+use kit::{CONTROL_GROUP, Headroom, Transaction, locate_conversation, not_allowed};
 use ports::requests::errors::{
     is_conversation_gone, is_conversation_over, is_leader_unavailable, is_permanent,
 };
@@ -57,9 +57,10 @@ use crate::inbound::screening::suspended_room::no_room;
 use crate::inbound::senders::form_user;
 use crate::inbound::threads::mail_threads;
 use crate::inbound::trail::{Fate, InboundLine};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{DedupMarker, Incoming, LastInbound, OutboxTask, RelationKind};
 use crate::tokens::answers_staff_mail;
+use crate::{Envelope, Thread, UnverifiedAccess};
 
 /// The lanes of one poll or webhook whose events are stored concurrently.
 const LANES_IN_FLIGHT: usize = 32;
@@ -115,7 +116,7 @@ struct Arrival<'a> {
     contact_ms: u64,
 }
 
-impl Service {
+impl Channels {
     /// Stores each lane's events in order. Lanes proceed concurrently, because a message takes
     /// several round trips between sites, and one lane's failure does not stop the others.
     ///
@@ -366,7 +367,7 @@ impl Service {
         let asks_nothing = incoming.is_automatic
             || matches!(incoming.relation(), RelationKind::Deletion | RelationKind::Reaction);
         if asks_nothing && let Some(thread) = thread {
-            let tickets = self.context.links.tickets.get()?;
+            let tickets = self.tickets.get()?;
             tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
             self.mark_seen(incoming, 0).await?;
             return Ok(Fate::Noted { ticket: thread.ticket_id.clone() });
@@ -573,12 +574,11 @@ impl Service {
         writes.create(&DedupMarker::new(incoming.id.clone(), wall_ms));
 
         for body in arrival.bodies {
-            let files = self.context.links.files.get()?;
-            files.add_small(&mut writes, cell, &incoming.owner(), body, "").await?;
+            self.files.add_small(&mut writes, cell, &incoming.owner(), body, "").await?;
         }
 
         // The ticket gets its headers from the envelope, because a transcript has only text and files.
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
 
         // Later mail finds the ticket by this one's Message-ID and subject.

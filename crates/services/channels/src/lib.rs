@@ -27,7 +27,7 @@
 //! | `rewind` | Polling again after a restore. |
 //! | `mailboxes`, `mail_sign_in` | Signing in to a mailbox, testing and connecting it. |
 //! | `grants`, `acknowledgment` | A mailbox's renewed OAuth2 tokens, and its answer to new requests. |
-//! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
+//! | `settings`, `delivery`, `handle` | The RPCs, and what other services use. |
 //!
 //! Invariant: neither the ACD nor another service waits for a provider. They enqueue messages in
 //! their own transactions, and the outbox sends them afterward.
@@ -38,16 +38,21 @@ mod address_test;
 mod failover;
 #[cfg(test)]
 mod fixture_test;
+mod handle;
 mod inbound;
-mod links;
+pub mod mail_fields;
 mod metrics;
 mod model;
 mod outbound;
+mod personal_data;
 mod portable;
 mod redaction;
 mod service;
 #[cfg(test)]
 mod service_test;
+#[cfg(any(test, debug_assertions))]
+pub mod testing;
+mod tickets;
 #[cfg(test)]
 mod tickets_test;
 mod tokens;
@@ -55,34 +60,46 @@ mod tokens;
 use std::sync::Arc;
 
 use channel_adapter::AdapterFactory;
-use kit::{Channels, PeerHandler, PersonalData, Registry, ServiceContext};
+use customers::Customers;
+use files::Files;
+use kit::{PeerHandler, PersonalData, Registry, ServiceContext};
 
+pub use customers::{ChannelInfo, CodeMessage};
+pub use inbound::acknowledgment::NewRequest;
+pub use inbound::envelope::{
+    EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageRelation, SenderRisk,
+};
+pub use inbound::unverified_access::UnverifiedAccess;
 pub use metrics::METRICS;
-
-use crate::service::Service;
+pub use outbound::delivery::VisitorTokens;
+pub use outbound::message::{
+    CONFIRMATION_THREAD_PREFIX, MessageFile, OutboxMail, OutboxMessage, Purpose,
+    STAFF_THREAD_PREFIX,
+};
+pub use outbound::sending_mailbox::{MailboxChoices, SendingMailbox};
+pub use service::Channels;
+pub use tickets::{ChannelChange, Delivery, Thread, Threads};
 
 kit::include_messages!("antiphon.channels", stored);
+
+/// The target of the log lines that say what became of each message on a channel.
+pub const MESSAGE_LOG: &str = "messages";
 
 /// Adds the service to a node, with the adapters that its accounts can use.
 pub fn register(
     context: &ServiceContext,
     registry: &mut Registry,
+    files: Arc<Files>,
+    customers: Arc<Customers>,
     factories: Vec<Arc<dyn AdapterFactory>>,
-) {
-    kit::use_links!(
-        registry,
-        context.links,
-        [customer_requests, customers, files, kept_files, tickets, visitor_tokens]
-    );
+) -> Arc<Channels> {
     let metrics = metrics::Metrics::new(&registry.metrics);
-    let service = Arc::new(Service::new(context.clone(), factories, metrics));
+    let service = Arc::new(Channels::new(context.clone(), files, customers, factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(failover::relay::METHOD, &peer);
-    let link: Arc<dyn Channels> = service.clone();
-    context.links.channels.set(&link);
-    context.links.portable_opt_outs.set(&(service.clone() as _));
+    service.customers.channels.set(&(service.clone() as _));
     let data: Arc<dyn PersonalData> = service.clone();
-    context.links.personal_data.lock().push(Arc::downgrade(&data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&data));
 
     let handlers = [
         accounts::settings::declare,
@@ -106,7 +123,8 @@ pub fn register(
     let fetching = context.stop.clone().run_until_cancelled_owned(fetching);
     context.env.edge.spawn("suspended files", fetching).detach();
 
-    let stop = context.stop.clone();
-    let task = async move { stop.run_until_cancelled(accounts::tasks::supervise(service)).await };
+    let task =
+        context.stop.clone().run_until_cancelled_owned(accounts::tasks::supervise(service.clone()));
     context.env.edge.spawn("channels", task).detach();
+    service
 }

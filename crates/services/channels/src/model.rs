@@ -173,7 +173,7 @@ impl Queued {
 
     /// Returns true for a mail to a staff user.
     pub(crate) fn is_for_staff(&self) -> bool {
-        self.thread.starts_with(kit::STAFF_THREAD_PREFIX)
+        self.thread.starts_with(crate::STAFF_THREAD_PREFIX)
     }
 
     /// Returns true if the message is an entry of a ticket, which shows its state.

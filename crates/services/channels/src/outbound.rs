@@ -5,6 +5,7 @@ mod credentials;
 mod credentials_test;
 pub(crate) mod delivery;
 pub(crate) mod hold;
+pub(crate) mod message;
 pub(crate) mod opt_outs;
 pub(crate) mod outbox;
 #[cfg(test)]

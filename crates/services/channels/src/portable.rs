@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use kit::portable::{
-    self, Exported, ImportRun, Item, Outcome, Portable, Sender, Verdict, add_hashed, check_hash,
-    page_of,
+use interchange::{
+    Exported, ImportRun, Item, Outcome, Portable, Sender, Verdict, add_hashed, check_hash, page_of,
 };
 use kit::{CONTROL_GROUP, Entity as _, Order, Scan, Transaction, contended};
 use ports::requests::errors::internal;
@@ -15,10 +14,10 @@ use ports::requests::validate;
 use proto_api::v1::Refusal;
 
 use crate::outbound::opt_outs::FINGERPRINTS_MAX;
-use crate::service::{Service, value_or_default};
+use crate::service::{Channels, value_or_default};
 use crate::stored::{OptOut, Origin};
 
-impl Service {
+impl Channels {
     /// Returns the origin of every account that has ever been connected.
     async fn origins(&self) -> Result<Vec<Origin>, Refusal> {
         let scan = Scan::prefix(Origin::KIND, Order::Id, "");
@@ -62,7 +61,7 @@ impl Service {
 
 /// Takes senders and opt-outs. A sender must not come in a later batch than its opt-outs.
 #[async_trait::async_trait]
-impl Portable for Service {
+impl Portable for Channels {
     async fn import(&self, items: &[Item], run: &dyn ImportRun) -> Result<Vec<Outcome>, Refusal> {
         let mut of_senders = Vec::new();
         let mut opt_outs = Vec::new();
@@ -110,7 +109,7 @@ impl Portable for Service {
             }
         }
         for opt_out in opt_outs {
-            items.push(Item::OptOut(portable::OptOut {
+            items.push(Item::OptOut(interchange::OptOut {
                 hash: opt_out.id,
                 created_ms: opt_out.wall_ms,
                 ends_with_next_message: opt_out.is_block,

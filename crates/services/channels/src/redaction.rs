@@ -15,9 +15,9 @@ use ring::digest::{SHA256, digest};
 
 use crate::inbound::files::ORIGINAL_NAME;
 use crate::inbound::screening::suspended::RAW_BYTES_MAX;
-use crate::links::of_identity;
 use crate::model::identity;
-use crate::service::Service;
+use crate::personal_data::of_identity;
+use crate::service::Channels;
 use crate::stored::{Held, Incoming, Queued, SuspendedBody};
 
 /// Separates the parts of a rebuilt mail. Base64 has no `-`, so no part contains it.
@@ -146,7 +146,7 @@ fn redacted_data(data: &Bytes, redaction: &Redaction) -> Option<String> {
     has_secret.then_some(text)
 }
 
-impl Service {
+impl Channels {
     pub(crate) async fn redact_waiting(
         &self,
         customer: &Address,
@@ -248,8 +248,7 @@ impl Service {
             body.raw = redacted.slice(..redacted.len().min(RAW_BYTES_MAX));
             body.file_id.clear();
             if body.raw.len() < redacted.len() {
-                let files = self.context.links.files.get()?;
-                match files.put_mail(&owner, ORIGINAL_NAME, redacted).await {
+                match self.files.put_mail(&owner, ORIGINAL_NAME, redacted).await {
                     Ok(file) => body.file_id = file.id,
                     Err(refused) if is_permanent(&refused) => {
                         self.context.log_failure("keep a redacted mail whole", &refused);
@@ -280,7 +279,7 @@ impl Service {
 
     /// Deletes a file, unless a ticket keeps it.
     async fn delete_file(&self, owner: &Address, id: &str) -> Result<(), Refusal> {
-        self.context.links.kept_files.get()?.release(owner, id, "").await
+        self.files.release(owner, id, "").await
     }
 }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
+use customers::Customers;
+use files::Files;
 use futures::future::try_join_all;
-use kit::mail_fields::is_own;
 use kit::{
-    Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction, contended,
-    not_allowed,
+    Address, Entity, LateBound, SealedValue, ServiceContext, Snapshot, Stored, Transaction,
+    contended, not_allowed,
 };
 use parking_lot::Mutex;
 use ports::requests::errors::internal;
@@ -21,6 +22,7 @@ use crate::failover::health::Monitor;
 use crate::inbound::health::Waiting;
 use crate::inbound::mail_loops::LoopDetector;
 use crate::inbound::screening::budget::Budget;
+use crate::mail_fields::is_own;
 use crate::metrics::Metrics;
 use crate::model::{Timestamped, identity_id, secret_name};
 use crate::outbound::hold::Unrecorded;
@@ -29,13 +31,23 @@ use crate::outbound::provider_send::RecentSends;
 use crate::outbound::rules::{self, Allowance};
 use crate::stored::{Account, Contact, Usage, WebhookLog};
 use crate::v1::{ChannelSettings, FailedCalls, ProviderProblem, Route};
+use crate::{MailboxChoices, Threads, VisitorTokens};
 
 /// The authentic webhook requests of one account that a node handles at the same time.
 const WEBHOOKS_MAX: usize = 128;
 /// How long a read waits for a leader before it uses the local replica.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 
-pub(crate) struct Service {
+/// Reaches customers on external channels.
+pub struct Channels {
+    /// The tickets that messages belong to. The `tickets` service sets this.
+    pub tickets: LateBound<dyn Threads>,
+    /// The mailboxes of chats. The `contact` service sets this.
+    pub mailbox_choices: LateBound<dyn MailboxChoices>,
+    /// Admits the holder of a resume link. The `auth` service sets this.
+    pub visitor_tokens: LateBound<dyn VisitorTokens>,
+    pub(crate) files: Arc<Files>,
+    pub(crate) customers: Arc<Customers>,
     pub(crate) context: ServiceContext,
     pub(crate) factories: BTreeMap<&'static str, Arc<dyn AdapterFactory>>,
     pub(crate) metrics: Metrics,
@@ -85,14 +97,21 @@ pub(crate) fn no_adapter(account: &str) -> Refusal {
     not_allowed(format!("the channel account {account} has no adapter"))
 }
 
-impl Service {
+impl Channels {
     pub(crate) fn new(
         context: ServiceContext,
+        files: Arc<Files>,
+        customers: Arc<Customers>,
         factories: Vec<Arc<dyn AdapterFactory>>,
         metrics: Metrics,
     ) -> Self {
         let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
         Self {
+            tickets: LateBound::default(),
+            mailbox_choices: LateBound::default(),
+            visitor_tokens: LateBound::default(),
+            files,
+            customers,
             context,
             factories: named.collect(),
             metrics,
@@ -171,7 +190,7 @@ impl Service {
 
     /// Returns true if a normalized address leads to one of the cluster's mailboxes.
     pub(crate) fn is_own_address(&self, address: &str) -> bool {
-        is_own(address, &kit::Channels::own_addresses(self))
+        is_own(address, &self.own_addresses())
     }
 
     /// Returns the other mailboxes that have an account's residency, sorted by name.

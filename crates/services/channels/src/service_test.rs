@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, Relation, RelationKind};
-use kit::{CONTROL_GROUP, DataSubject, HOUR_MS, MessageRelation, OutboundPause, Transaction};
+use kit::{CONTROL_GROUP, DataSubject, HOUR_MS, OutboundPause, Transaction};
 use ports::requests::errors::{RefusalExt as _, quorum_lost, refusal};
 use proto_api::v1::{ErrorReason, OpenRequest};
 
+use crate::MessageRelation;
 use crate::fixture_test::{CHAT, Fixture, MAIL, RESIDENT, wait, written};
 use crate::model::identity;
 use crate::v1::*;
@@ -97,6 +98,7 @@ async fn provider_must_retry_its_webhook_until_a_restored_cluster_is_resumed() {
 #[tokio::test(start_paused = true)]
 async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
     let node = Fixture::start().await;
+    *node.world.file_time.lock() = Duration::from_secs(1);
     let messages_of = |sender| {
         let file = InboundFile {
             name: "slow.png".to_owned(),
@@ -122,16 +124,15 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
     let ann = identity(MAIL, "ann@example.com");
     node.write(MAIL, &ann.customer, "hello").await;
     node.world.close("c2-1");
-    let channels = node.context.links.channels.get().unwrap();
     let credential = &kit::Credential::new(2, &["code"]);
-    let code = kit::CodeMessage { key: "key", text: "123456", language: "en", credential };
+    let code = crate::CodeMessage { key: "key", text: "123456", language: "en", credential };
     for _ in 0..2 {
-        channels.send(&ann, code).await.unwrap();
+        node.service.send(&ann, code).await.unwrap();
     }
     assert_eq!(node.sent(MAIL).len(), 1);
     assert_eq!(node.last_sent(MAIL).reply_token, node.context.credential_reference(credential));
     wait(1).await;
-    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = node.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: ann, conversation_ids: vec!["c2-1".into()] };
     assert_eq!(data.export(&subject).await.unwrap().len(), 1);
     data.erase(&subject).await.unwrap();
@@ -271,7 +272,7 @@ async fn erasure_drops_held_replies() {
     node.reply("T1-1", "pending").await;
     wait(1).await;
     node.world.close("c1-1");
-    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = node.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject =
         DataSubject { identity: identity(CHAT, "ann"), conversation_ids: vec!["c1-1".into()] };
     data.erase(&subject).await.unwrap();
@@ -283,8 +284,11 @@ async fn erasure_drops_held_replies() {
 #[tokio::test(start_paused = true)]
 async fn long_text_and_many_files_are_one_message_and_a_refused_file_is_named() {
     let node = Fixture::start().await;
-    let content = FileContent::Remote(String::new());
-    let file = |name| InboundFile { name, content: content.clone(), content_id: String::new() };
+    let file = |name: String| InboundFile {
+        content: FileContent::Remote(name.clone()),
+        name,
+        content_id: String::new(),
+    };
     let names = (0..11).map(|number| format!("{number}.png")).chain(["a.exe".to_owned()]);
     let text = "x".repeat(200_000);
     let message = InboundMessage { files: names.map(file).collect(), ..written("ann", &text) };
@@ -292,9 +296,11 @@ async fn long_text_and_many_files_are_one_message_and_a_refused_file_is_named() 
     let [(plain, 10)] = &node.world.messages("c1-1")[..] else {
         panic!("the transcript has one message with ten files");
     };
-    assert!(plain.ends_with("[The file a.exe was not accepted: the type is not allowed]"));
-    assert_eq!(node.last_envelope().files.len(), 12);
-    assert_eq!(node.world.mail_files.lock()["0"], text);
+    assert!(plain.ends_with("[The file a.exe was not accepted: this type of file is not allowed]"));
+    let files = node.last_envelope().files;
+    assert_eq!(files.len(), 12);
+    let whole = files.iter().max_by_key(|file| file.attachment.size_bytes).unwrap();
+    assert_eq!(node.file(&identity(CHAT, "ann"), &whole.attachment.id).await, text);
 }
 
 #[tokio::test(start_paused = true)]

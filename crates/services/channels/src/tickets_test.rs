@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kit::{
-    Address, ChannelChange, Delivery, Envelope, NewTicket, Thread, TicketSummary, Tickets,
-    Transaction, has_ended,
-};
-use ports::requests::errors::{internal, quorum_lost};
+use kit::{Address, Transaction, has_ended};
+use ports::requests::errors::quorum_lost;
 use proto_api::v1::{ConversationSummary, Refusal};
 
 use crate::fixture_test::World;
+use crate::{ChannelChange, Delivery, Envelope, Thread, Threads};
 
 /// A ticket that is active exactly while its latest conversation is open.
 #[derive(Default)]
@@ -82,19 +80,7 @@ impl World {
 }
 
 #[async_trait::async_trait]
-impl Tickets for World {
-    async fn create(&self, _: &NewTicket) -> Result<String, Refusal> {
-        Err(internal("channels create no tickets"))
-    }
-
-    async fn get(&self, _: &str) -> Result<Option<TicketSummary>, Refusal> {
-        Ok(None)
-    }
-
-    async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
-        Ok(())
-    }
-
+impl Threads for World {
     async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal> {
         self.find_thread(|ticket| ticket.id == id)
     }
@@ -154,7 +140,7 @@ impl Tickets for World {
         delivery: &Delivery,
         _: Option<(u32, &kit::Transaction)>,
     ) -> Result<bool, Refusal> {
-        if id.starts_with(kit::CONFIRMATION_THREAD_PREFIX) {
+        if id.starts_with(crate::CONFIRMATION_THREAD_PREFIX) {
             if matches!(delivery, Delivery::Failed(_) | Delivery::Skipped(_)) {
                 self.failed_links.lock().push(id.to_owned());
             }

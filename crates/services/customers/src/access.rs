@@ -5,16 +5,16 @@
 use futures::future::{FutureExt as _, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use kit::{
-    Address, AgentVisibility, Entity as _, RequestFacts, RequestVisibility, Stored, not_allowed,
-    principal, sees_everything,
+    Address, AgentVisibility, Entity as _, RequestFacts, Stored, not_allowed, principal,
+    sees_everything,
 };
 use ports::requests::errors::{not_found, permission_denied};
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::Service;
 use crate::history::{CELL_DEADLINE_MS, open_request};
 use crate::stored::{Member, Profile};
+use crate::{Customers, RequestVisibility};
 
 /// The scope with which the company's backend vouches for identities.
 const VERIFY_SCOPE: &str = "customers:verify";
@@ -31,10 +31,10 @@ pub(crate) fn require_may_verify(caller: &Principal) -> Result<(), Refusal> {
     }
 }
 
-impl Service {
+impl Customers {
     /// Refuses an account on which a stranger or an API key can write as any customer.
     pub(crate) fn require_genuine_senders(&self, account: &str) -> Result<(), Refusal> {
-        let channel = self.context.links.channels.get()?.info(account);
+        let channel = self.channels.get()?.info(account);
         if channel.is_some_and(|channel| channel.has_forgeable_senders) {
             return Err(not_allowed(format!(
                 "the senders of {account} can be forged, because its messages are not signed or an \
@@ -91,7 +91,7 @@ impl Service {
         if !self.is_resident(caller, identities) {
             return Ok(false);
         }
-        let requests = context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         let claimed = self.claimed(profile);
         let mut reads = FuturesUnordered::new();
         for identity in identities {
@@ -188,7 +188,7 @@ impl Service {
         caller: &Principal,
         identity: &Address,
     ) -> Result<bool, Refusal> {
-        let requests = self.context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         let visibility = requests.request_visibility(caller, identity).await?;
         Ok(visibility == RequestVisibility::Visible || self.serves_now(caller, identity).await)
     }
@@ -202,7 +202,7 @@ impl Service {
         if sees_everything(caller) {
             return Ok(false);
         }
-        let requests = self.context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         let visibility = requests.request_visibility(caller, identity).await?;
         Ok(visibility == RequestVisibility::Hidden && !self.serves_now(caller, identity).await)
     }

@@ -6,7 +6,7 @@
 use kit::{Address, Entity as _, Scan, Stored, ask_groups, not_allowed};
 use proto_api::v1::{ConversationSummary, Refusal};
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::within_lease;
 use crate::model::{IDENTITIES_MAX, cell_of};
 use crate::search::word_key;
@@ -23,12 +23,12 @@ pub(crate) fn number_digits(text: &str) -> Option<String> {
     (is_number && (7..=15).contains(&digits.len())).then_some(digits)
 }
 
-impl Service {
+impl Customers {
     /// Returns true if one of a profile's identities or fields is the number with these digits.
     fn has_number(&self, profile: &Profile, digits: &str) -> bool {
         let is_number = |text: &String| number_digits(text).as_deref() == Some(digits);
         let has_identity = profile.members.iter().any(|member| {
-            let form = self.context.address_form(&member.account);
+            let form = self.address_form(&member.account);
             is_number(&member.address) || form.digits(&member.address) == Some(digits)
         });
         has_identity || profile.details().fields.values().any(is_number)

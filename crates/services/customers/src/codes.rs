@@ -5,21 +5,19 @@
 
 use std::sync::Arc;
 
-use kit::address_form::TWILIO_WHATSAPP;
 use kit::wording::locales;
-use kit::{
-    Address, CodeMessage, Credential, Stored, Transaction, VERIFICATION_CODE_PREFIX, not_allowed,
-};
+use kit::{Address, Credential, Stored, Transaction, not_allowed};
 use ports::requests::errors::field_invalid;
 use ports::requests::validate;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{ConversationSummary, Refusal, SupervisorServiceGetTranscriptRequest, author};
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::address_form::TWILIO_WHATSAPP;
 use crate::model::{cell_of, hash_of};
 use crate::profiles::require_member;
 use crate::stored::{Code, Profile};
-use crate::{Service, v1};
+use crate::{CodeMessage, Customers, v1};
 
 const LIFETIME_MS: u64 = 10 * 60 * 1_000;
 const ATTEMPTS_MAX: u32 = 5;
@@ -30,13 +28,17 @@ const RECENT_ITEMS: u64 = 50;
 /// How many final digits identify a phone number, which customers write without its country code.
 const NUMBER_DIGITS: usize = 9;
 
+/// What precedes the six digits of a verification code in a message. It marks a code that a mail
+/// quotes, which staff must not see.
+pub const VERIFICATION_CODE_PREFIX: &str = "VERIFY-";
+
 kit::entity!(|code| Code {
     kind: "customer_code",
     id: code.id.clone(),
     expires_at_ms: code.expires_wall_ms,
 });
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::SendVerificationCodeRequest => send(service, request, call).await,
     v1::ConfirmVerificationCodeRequest => confirm(service, request, call).await,
 });
@@ -53,7 +55,7 @@ impl Code {
 
 /// Returns the writes that add a sending to the current code with this ID, or to a new one.
 async fn count_send(
-    service: &Service,
+    service: &Customers,
     cell: u32,
     id: &str,
     request_id: &str,
@@ -83,7 +85,7 @@ async fn count_send(
 }
 
 async fn send(
-    service: &Service,
+    service: &Customers,
     request: &v1::SendVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendVerificationCodeResponse, Refusal> {
@@ -91,7 +93,7 @@ async fn send(
     let identity = service.identity_of(request.identity.as_ref()).await?;
     let profile = service.visible(&request.customer_id, call).await?.value;
     require_member(&profile, &identity)?;
-    let channels = service.context.links.channels.get()?;
+    let channels = service.channels.get()?;
     if channels.info(&identity.account).is_none() {
         return Err(not_allowed("the identity's account has no adapter"));
     }
@@ -147,7 +149,7 @@ fn own_words(text: &str) -> &str {
 
 /// Returns the customer's recent messages.
 async fn customer_texts(
-    service: &Service,
+    service: &Customers,
     conversation: &ConversationSummary,
     call: &ForwardCall,
 ) -> Result<Vec<String>, Refusal> {
@@ -169,7 +171,7 @@ async fn customer_texts(
 
 /// Returns the identity of the open conversation in which the customer gave `identity` and its code.
 async fn witness(
-    service: &Service,
+    service: &Customers,
     identity: &Address,
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
@@ -180,7 +182,7 @@ async fn witness(
         return Err(not_allowed("the conversation has ended"));
     }
     // With a forged sender, a stranger could link their own phone to the victim's address.
-    let channels = service.context.links.channels.get()?;
+    let channels = service.channels.get()?;
     let config = service.context.channel_account(&conversation.account)?;
     let is_email = match channels.info(&conversation.account) {
         Some(channel) => channel.is_email,
@@ -209,7 +211,7 @@ async fn witness(
 }
 
 async fn confirm(
-    service: &Service,
+    service: &Customers,
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<v1::ConfirmVerificationCodeResponse, Refusal> {

@@ -12,7 +12,7 @@ use kit::{
 use ports::requests::errors::is_transient;
 use proto_api::v1::{ConversationSummary, Refusal};
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::pointer_to;
 use crate::model::{cell_of, profile_id};
 use crate::stored::{Contact, Details, Profile};
@@ -32,7 +32,7 @@ struct FinishedJob {
     deletion: Transaction,
 }
 
-impl Service {
+impl Customers {
     /// Returns the profile of a conversation's customer, and creates it if there is none. A person
     /// who writes from an identity that another profile only claims gets a profile of their own. A
     /// caller does not, because a call proves no more than the claim.
@@ -164,7 +164,7 @@ impl Service {
 }
 
 /// Deletes a profile whose retention period has ended, and then the pointers of its identities.
-pub(crate) struct ProfileExpiry(pub(crate) Arc<Service>);
+pub(crate) struct ProfileExpiry(pub(crate) Arc<Customers>);
 
 #[async_trait::async_trait]
 impl Job for ProfileExpiry {
@@ -229,7 +229,7 @@ impl Worker for ContactWorker {
 }
 
 /// Creates the profile for a [`Contact`].
-pub(crate) struct ContactJob(pub(crate) Arc<Service>);
+pub(crate) struct ContactJob(pub(crate) Arc<Customers>);
 
 #[async_trait::async_trait]
 impl Job for ContactJob {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::{
-    Address, CONTROL_GROUP, CircuitBreaker, Crm, CrmOrder, NamedSecret, SecretPurpose, Stored,
-    Transaction, authorize_private_host, check_revision, covers_accounts, truncate,
+    Address, CONTROL_GROUP, CircuitBreaker, NamedSecret, SecretPurpose, Stored, Transaction,
+    authorize_private_host, check_revision, covers_accounts, truncate,
 };
 use parking_lot::Mutex;
 use platform::outbound::http::Clients;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::model::{TAGS_MAX, cell_of};
 use crate::stored::{CrmSettings, Details, Endpoint, Member, Profile};
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
 const URL_BYTES_MAX: usize = 2_048;
 const DEFAULT_TIMEOUT_MS: u32 = 2_000;
@@ -41,6 +41,19 @@ const WAITING_TICKETS_MAX: usize = 32;
 const TURN_WAIT: Duration = Duration::from_millis(250);
 /// How long new tickets do not ask a CRM that is down.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(30);
+
+/// An order as the company's CRM describes it. All values are text.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CrmOrder {
+    /// The order number.
+    pub id: String,
+    /// What was ordered.
+    pub title: String,
+    /// Its status.
+    pub status: String,
+    /// Its date.
+    pub date: String,
+}
 
 const SETTINGS_ID: &str = "crm";
 
@@ -91,13 +104,13 @@ impl Caller {
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::GetCrmSettingsRequest => get_settings(service).await,
     v1::SetCrmSettingsRequest => set_settings(service, request, call).await,
     v1::GetCrmRecordsRequest => get_records(service, request, call).await,
 });
 
-async fn get_settings(service: &Service) -> Result<v1::GetCrmSettingsResponse, Refusal> {
+async fn get_settings(service: &Customers) -> Result<v1::GetCrmSettingsResponse, Refusal> {
     let read = service.context.store.settings::<CrmSettings>(SETTINGS_ID).await?;
     let endpoints = read.value.endpoints.into_iter().map(|endpoint| v1::CrmEndpoint {
         url: endpoint.url,
@@ -118,7 +131,7 @@ fn is_web_address(text: &str) -> bool {
     text.len() <= URL_BYTES_MAX && Url::parse(text).is_ok_and(is_plain)
 }
 
-fn parse_endpoint(service: &Service, given: &v1::CrmEndpoint) -> Result<Endpoint, Refusal> {
+fn parse_endpoint(service: &Customers, given: &v1::CrmEndpoint) -> Result<Endpoint, Refusal> {
     if !is_web_address(&given.url) {
         let problem = "must be an http or https URL without a user name or a password";
         return Err(field_invalid("url", problem));
@@ -137,7 +150,7 @@ fn parse_endpoint(service: &Service, given: &v1::CrmEndpoint) -> Result<Endpoint
 
 /// Checks an endpoint's address and secret, unless one of the `stored` endpoints has the same.
 async fn check_server(
-    service: &Service,
+    service: &Customers,
     call: &ForwardCall,
     stored: &[Endpoint],
     endpoint: &Endpoint,
@@ -161,7 +174,7 @@ async fn check_server(
 }
 
 async fn set_settings(
-    service: &Service,
+    service: &Customers,
     request: &v1::SetCrmSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCrmSettingsResponse, Refusal> {
@@ -184,7 +197,7 @@ async fn set_settings(
 }
 
 async fn get_records(
-    service: &Service,
+    service: &Customers,
     request: &v1::GetCrmRecordsRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetCrmRecordsResponse, Refusal> {
@@ -245,7 +258,7 @@ impl Profile {
     }
 }
 
-impl Service {
+impl Customers {
     /// Stores the level and the tags of the CRM's answer, without extending the profile's retention.
     /// After a conflict, the next answer stores them.
     async fn store_level_and_tags(&self, found: &Stored<Profile>, answer: &Value) {
@@ -303,9 +316,13 @@ impl Service {
 }
 
 /// The customer sees the result, so the request names only what is proven to be theirs.
-#[async_trait::async_trait]
-impl Crm for Service {
-    async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
+impl Customers {
+    /// Returns the orders of the customer who has this identity, or `None` if the identity has no
+    /// profile that the CRM knows or no CRM serves it.
+    ///
+    /// # Errors
+    /// Returns `NODE_UNREACHABLE` if the CRM gives no valid response in time.
+    pub async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
         self.require_genuine_senders(&identity.account)?;
         let found = self.lookup(identity).await?.profile;
         let mut profile = found.map(|found| found.value).unwrap_or_default();
@@ -329,7 +346,7 @@ impl Crm for Service {
 
 /// Asks the endpoint that serves a profile with these members. Returns `None` if there is none.
 async fn look_up(
-    service: &Service,
+    service: &Customers,
     members: &[Member],
     body: String,
 ) -> Result<Option<Result<Value, String>>, Refusal> {
@@ -357,7 +374,7 @@ async fn look_up(
 }
 
 /// Returns true if any account has a CRM.
-pub(crate) fn is_connected(service: &Service) -> Result<bool, Refusal> {
+pub(crate) fn is_connected(service: &Customers) -> Result<bool, Refusal> {
     Ok(!service.context.store.local_settings::<CrmSettings>(SETTINGS_ID)?.endpoints.is_empty())
 }
 
@@ -393,7 +410,7 @@ fn request_body<'a>(
     json!({"type": "customer.lookup", "data": data}).to_string()
 }
 
-fn signing_key(service: &Service, endpoint: &Endpoint) -> Result<Vec<u8>, String> {
+fn signing_key(service: &Customers, endpoint: &Endpoint) -> Result<Vec<u8>, String> {
     let name = &endpoint.secret_name;
     let secret = service.context.vault.secret(name, SecretPurpose::Crm, &endpoint.url);
     let secret = secret.map_err(|refused| refused.message)?;
@@ -402,7 +419,7 @@ fn signing_key(service: &Service, endpoint: &Endpoint) -> Result<Vec<u8>, String
 }
 
 /// Makes the call. An error is shown to agents, so it contains neither the URL nor the response.
-async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Value, String> {
+async fn ask(service: &Customers, endpoint: &Endpoint, body: String) -> Result<Value, String> {
     if service.crm.is_paused(&endpoint.url) {
         return Err("the CRM has asked for a pause".to_owned());
     }

@@ -19,7 +19,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use tokio::time::timeout;
 
-use crate::Service;
+use crate::Customers;
 use crate::model::{cell_of, hash_of};
 use crate::stored::{Member, Pointer, PointerUpdate, Profile};
 
@@ -67,7 +67,7 @@ pub(crate) struct Lookup {
     pub(crate) profile: Option<Stored<Profile>>,
 }
 
-impl Service {
+impl Customers {
     /// Returns a profile's own record, even if it was merged.
     pub(crate) async fn read(&self, id: &str) -> Result<Option<Stored<Profile>>, Refusal> {
         let store = &self.context.store;
@@ -318,7 +318,7 @@ pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointe
 }
 
 /// Applies the pointer updates that their handlers left behind.
-pub(crate) struct PointerJob(pub(crate) Arc<Service>);
+pub(crate) struct PointerJob(pub(crate) Arc<Customers>);
 
 #[async_trait::async_trait]
 impl Job for PointerJob {

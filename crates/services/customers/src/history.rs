@@ -16,14 +16,14 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::stored::Profile;
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
 pub(crate) const PAGE: PageLimits = PageLimits { default: 100, max: 200 };
 /// How long a list waits for a cell before it reports the cell as missing. It is shorter than
 /// [`kit::CELL_WAIT`], because two lists are read in turn within a client's attempt of 5 s.
 pub(crate) const CELL_DEADLINE_MS: u64 = 2_000;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::ListCustomerConversationsRequest => list(service, request, call).await,
     v1::GetCustomerTranscriptRequest => transcript(service, request, call).await,
 });
@@ -50,7 +50,7 @@ pub(crate) fn ended_request(identity: &Address) -> SearchArchiveRequest {
 
 /// Reads a list within a supervisor's limits. Other callers see all of it.
 async fn read_list<R: Rpc>(
-    service: &Service,
+    service: &Customers,
     request: &R,
     call: &ForwardCall,
 ) -> Result<R::Response, Refusal> {
@@ -67,7 +67,7 @@ async fn read_list<R: Rpc>(
 /// Returns an identity's open conversations, and at least `count` of its latest ended ones. The token
 /// is empty if those are all.
 async fn list_identity(
-    service: &Service,
+    service: &Customers,
     identity: Address,
     count: usize,
     call: &ForwardCall,
@@ -91,7 +91,7 @@ async fn list_identity(
 }
 
 async fn list(
-    service: &Service,
+    service: &Customers,
     request: &v1::ListCustomerConversationsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListCustomerConversationsResponse, Refusal> {
@@ -156,7 +156,7 @@ fn is_same_person(
 }
 
 async fn transcript(
-    service: &Service,
+    service: &Customers,
     request: &v1::GetCustomerTranscriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetCustomerTranscriptResponse, Refusal> {
@@ -206,6 +206,6 @@ async fn transcript(
     }
     let last = page.items.last().filter(|_| !page.next_page_token.is_empty());
     let next_page_token = last.map(|item| item.sequence.to_string()).unwrap_or_default();
-    service.context.links.tickets.get()?.add_replies(&mut page).await?;
+    service.requests.get()?.add_replies(&mut page).await?;
     Ok(v1::GetCustomerTranscriptResponse { items: page.items, next_page_token })
 }

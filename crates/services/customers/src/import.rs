@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use csv::StringRecord;
 use futures::stream::{self, StreamExt as _};
-use kit::address_form::{ROUNDED_NUMBER, is_rounded_number};
 use kit::{Address, CONTROL_GROUP, Transaction};
 use ports::requests::errors::{field_invalid, is_transient};
 use ports::requests::validate;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::address_form::{ROUNDED_NUMBER, is_rounded_number};
 use crate::model::address;
 use crate::stored::Details;
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
 /// The maximum number of rows in one request of an import.
 pub const ROWS_MAX: usize = 200;
@@ -50,7 +50,7 @@ pub struct ImportBatch {
     pub lines: BTreeMap<u32, u32>,
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::ImportCustomersRequest => import(service, request, call).await,
 });
 
@@ -129,7 +129,7 @@ fn distinct(
 }
 
 /// Gives the identities of the rows the form of their accounts. Only addresses can then repeat.
-async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::ImportError>> {
+async fn convert(service: &Customers, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::ImportError>> {
     let Parsed { mut rows, mut errors, .. } = parsed;
     for row in &mut rows {
         for Address { account, customer } in std::mem::take(&mut row.identities) {
@@ -141,7 +141,7 @@ async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::
                     continue;
                 }
             };
-            match service.context.parse_identity(&column, &account, &customer).await {
+            match service.parse_identity(&column, &account, &customer).await {
                 Ok(identity) => row.identities.push(identity),
                 Err(refused) => errors.push(error(row.line, refused.message)),
             }
@@ -153,14 +153,14 @@ async fn convert(service: &Service, parsed: Parsed) -> Result<Vec<Row>, Vec<v1::
 /// Requires an email address on the channels `email` and `email-*`. An import can precede the
 /// mailbox, and until then the account takes any ID.
 async fn on_email_channel(
-    service: &Service,
+    service: &Customers,
     account: &str,
     given: String,
 ) -> Result<String, &'static str> {
     let routing = service.context.cluster.routing_config();
     let config = routing.as_deref().and_then(|routing| kit::account_config(routing, account));
     if config.is_some_and(|config| config.channel.as_str().split('-').next() == Some("email")) {
-        kit::AddressForm::Email.parse(&service.context.env.compute, &given).await
+        crate::AddressForm::Email.parse(&service.context.env.compute, &given).await
     } else {
         Ok(given)
     }
@@ -217,7 +217,7 @@ fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<R
 }
 
 async fn import(
-    service: &Service,
+    service: &Customers,
     request: &v1::ImportCustomersRequest,
     call: &ForwardCall,
 ) -> Result<v1::ImportCustomersResponse, Refusal> {
@@ -250,7 +250,7 @@ struct Counts {
 impl kit::Rememberable for Counts {}
 
 async fn import_rows(
-    service: &Service,
+    service: &Customers,
     request: &v1::ImportCustomersRequest,
 ) -> Result<v1::ImportCustomersResponse, Refusal> {
     let failed = |errors| v1::ImportCustomersResponse { errors, ..Default::default() };

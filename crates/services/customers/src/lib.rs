@@ -6,6 +6,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `model` | The records, validation and verification groups. |
+//! | `addresses` | The form of an address, and the records in which a customer has given one. |
 //! | `directory` | Lookups, and the order of writes across cells. |
 //! | `profiles`, `merge`, `search` | Reading and editing profiles. |
 //! | `contacts` | Profiles that are created on first contact. |
@@ -25,11 +26,13 @@
 //! receive each other's conversations.
 
 mod access;
+mod addresses;
 mod callers;
 mod codes;
 mod contacts;
 mod crm;
 mod directory;
+mod first_name;
 mod history;
 mod import;
 mod merge;
@@ -39,37 +42,54 @@ mod privacy;
 mod profiles;
 mod proof;
 mod repair;
+mod requests;
 mod respell;
 mod search;
 #[cfg(test)]
 mod service_test;
+#[cfg(any(test, debug_assertions))]
+pub mod testing;
 
 use std::sync::Arc;
 
-use kit::{Crm, Customers, Registry, ServiceContext};
+use interchange::Portable;
+use kit::{LateBound, Registry, ServiceContext};
 
+pub use addresses::accounts::{ChannelAccounts, ChannelInfo, CodeMessage};
+pub use addresses::address_form::{self, AddressForm};
+pub use addresses::email_address;
+pub use addresses::given::{
+    GivenAddress, contact_address, identify_addresses, index_addresses, with_address,
+    with_address_keys,
+};
+pub use codes::VERIFICATION_CODE_PREFIX;
+pub use crm::CrmOrder;
+pub use first_name::first_name;
 pub use import::{ImportBatch, ROWS_MAX, split_import};
 pub use model::FIELDS_MAX;
+pub use proof::CustomerProfile;
+pub use requests::{CustomerRequests, ListedTicket, RequestVisibility};
 
 kit::include_messages!("antiphon.customers", stored);
 
-/// The service's state on one node.
-struct Service {
+/// Looks up and links customers' profiles, and gives their addresses the form of their account.
+pub struct Customers {
+    /// The channel accounts. The `channels` service sets this.
+    pub channels: LateBound<dyn ChannelAccounts>,
+    /// The customers' tickets. The `tickets` service sets this.
+    pub requests: LateBound<dyn CustomerRequests>,
     context: ServiceContext,
     crm: crm::Caller,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [channels, customer_requests, tickets]);
-    let service = Arc::new(Service { context: context.clone(), crm: crm::Caller::default() });
-    let link: Arc<dyn Customers> = service.clone();
-    context.links.customers.set(&link);
-    let link: Arc<dyn Crm> = service.clone();
-    context.links.crm.set(&link);
-    context.links.portable_customers.set(&(service.clone() as _));
-    let erasures = Arc::new(privacy::portable_erasures::Erasures(context.clone()));
-    context.links.portable_erasures.set_owned(context, erasures);
+pub fn register(context: &ServiceContext, registry: &mut Registry) -> Arc<Customers> {
+    let service = Arc::new(Customers {
+        channels: LateBound::default(),
+        requests: LateBound::default(),
+        context: context.clone(),
+        crm: crm::Caller::default(),
+    });
     respell::start(&service);
     registry.workers.push(Arc::new(contacts::ContactWorker));
     registry.jobs.push(Arc::new(contacts::ContactJob(service.clone())));
@@ -90,5 +110,11 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         profiles::declare,
         search::declare,
     ];
-    registry.serve(&v1::SCHEMA, &handlers, service);
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
+}
+
+/// Returns the owner of the erasures in an import or an export. [`Customers`] owns the profiles.
+pub fn portable_erasures(customers: &Arc<Customers>) -> Arc<dyn Portable> {
+    Arc::new(privacy::portable_erasures::Erasures(customers.context.clone()))
 }

@@ -14,14 +14,14 @@ use crate::access::require_supervisor;
 use crate::directory::{LEASE_MS, busy};
 use crate::model::cell_of;
 use crate::stored::{Member, Merged, Profile};
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::MergeCustomersRequest => merge(service, request, call).await,
     v1::UnmergeCustomerRequest => unmerge(service, request, call).await,
 });
 
-impl Service {
+impl Customers {
     /// Adds `other` to `profile` in memory. Verification groups stay apart, and no details are
     /// copied, so that an unmerge leaves nothing of one person in the other's profile.
     pub(crate) fn absorb(&self, profile: &mut Profile, other: &Profile) -> Result<(), Refusal> {
@@ -63,7 +63,7 @@ impl Service {
 }
 
 async fn merge(
-    service: &Service,
+    service: &Customers,
     request: &v1::MergeCustomersRequest,
     call: &ForwardCall,
 ) -> Result<v1::MergeCustomersResponse, Refusal> {
@@ -91,7 +91,7 @@ async fn merge(
 }
 
 async fn unmerge(
-    service: &Service,
+    service: &Customers,
     request: &v1::UnmergeCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::UnmergeCustomerResponse, Refusal> {
@@ -108,7 +108,7 @@ async fn unmerge(
 }
 
 async fn separate(
-    service: &Service,
+    service: &Customers,
     request: &v1::UnmergeCustomerRequest,
     call: &ForwardCall,
 ) -> Result<(), Refusal> {

@@ -11,7 +11,7 @@ use ring::digest;
 use types::ids::LanguageId;
 
 use crate::stored::{Details, Member, Profile};
-use crate::{Service, search, v1};
+use crate::{Customers, search, v1};
 
 pub(crate) const IDENTITIES_MAX: usize = 16;
 pub(crate) const TAGS_MAX: usize = 12;
@@ -76,14 +76,14 @@ pub(crate) fn address_of(key: Option<&v1::IdentityKey>) -> Result<Address, Refus
     address(&key.account, &key.address)
 }
 
-impl Service {
+impl Customers {
     /// Returns each spelling of a request's `identity` field, starting with its account's form.
-    pub(crate) async fn spellings_of(
+    pub(crate) async fn spellings_of_key(
         &self,
         key: Option<&v1::IdentityKey>,
     ) -> Result<Vec<Address>, Refusal> {
         let given = address_of(key)?;
-        Ok(self.context.spellings_of(&given.account, &given.customer).await)
+        Ok(self.spellings_of(&given.account, &given.customer).await)
     }
 
     /// Returns a request's `identity` field in its account's form.
@@ -92,7 +92,7 @@ impl Service {
         key: Option<&v1::IdentityKey>,
     ) -> Result<Address, Refusal> {
         let given = address_of(key)?;
-        Ok(self.context.identity(&given.account, &given.customer).await)
+        Ok(self.identity(&given.account, &given.customer).await)
     }
 }
 

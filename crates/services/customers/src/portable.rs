@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kit::portable::{
+use interchange::{
     Customer, Exported, Identity, ImportRun, Item, Outcome, Portable, Verdict, commit_together,
     page_of, permanent_problem, source_key,
 };
@@ -17,7 +17,7 @@ use kit::{Address, DataClass, Entity as _, Scan, Stored, Transaction};
 use ports::requests::errors::{field_invalid, internal};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::{Lookup, busy, pointer_to, within_lease};
 use crate::model::{IDENTITIES_MAX, TAGS_MAX, cell_of, hash_of, profile_id, source_index_key};
 use crate::stored::{Details, Profile};
@@ -87,7 +87,7 @@ fn customer_of(profile: Profile) -> Customer {
     }
 }
 
-impl Service {
+impl Customers {
     /// Returns the profile that an earlier import has made for a person at the source.
     async fn find_by_source(&self, key: &str) -> Result<Option<Stored<Profile>>, Refusal> {
         let store = &self.context.store;
@@ -275,7 +275,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl Portable for Service {
+impl Portable for Customers {
     async fn import(&self, items: &[Item], run: &dyn ImportRun) -> Result<Vec<Outcome>, Refusal> {
         let mut seen = BTreeSet::new();
         let mut customers = Vec::new();

@@ -19,10 +19,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kit::{
-    Address, DataSubject, PersonalData, Transaction, contact_address, has_ended, not_allowed,
-    principal,
-};
+use kit::{Address, DataSubject, PersonalData, Transaction, has_ended, not_allowed, principal};
 use ports::requests::errors::{RefusalExt as _, field_invalid, internal, outcome_unknown, refusal};
 use ports::requests::limits;
 use ports::requests::shared_records::customer_records::identity_id;
@@ -39,7 +36,7 @@ use crate::history::{PAGE, ended_request, open_request};
 use crate::model::{cell_of, hash_of};
 use crate::privacy::matches::{CONCURRENT_MATCHES, Match, Matches};
 use crate::stored::{AwaitedJob, ErasureJob, Profile};
-use crate::{Service, v1};
+use crate::{Customers, contact_address, v1};
 
 /// Starts the token of a further page of open conversations. A customer has one for each mail thread.
 const OPEN_PAGE: &str = "open/";
@@ -50,7 +47,7 @@ const ERASURE_WAIT: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration:
 /// When that wait ends at the latest, if finding the matches has taken long.
 const CALL_TIME_MAX: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration::from_secs(2));
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::EraseCustomerRequest => Box::pin(erase(service, request, call)).await,
 });
 
@@ -74,7 +71,7 @@ pub(crate) enum Target {
     Address(String),
 }
 
-impl Service {
+impl Customers {
     pub(crate) async fn target(
         &self,
         id: &str,
@@ -93,7 +90,7 @@ impl Service {
             let address = contact_address(&key.address);
             return address.map(Target::Address).ok_or_else(|| field_invalid("identity", problem));
         }
-        let mut spellings = self.spellings_of(key).await?;
+        let mut spellings = self.spellings_of_key(key).await?;
         for spelling in &spellings {
             // The audit log names a customer only by the request's `customer_id`.
             if self.lookup(spelling).await?.profile.is_some() {
@@ -104,7 +101,7 @@ impl Service {
     }
 
     pub(crate) fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
-        let services = self.context.links.personal_data.lock();
+        let services = self.context.extensions.personal_data.lock();
         services.iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -209,7 +206,7 @@ impl Service {
 
     /// Refuses to erase a profile that only claims an identity from which a person has written.
     async fn check_claims_unused(&self, matches: &Matches) -> Result<(), Refusal> {
-        for identity in self.claims_in(matches).iter().flat_map(|own| self.context.spellings(own)) {
+        for identity in self.claims_in(matches).iter().flat_map(|own| self.spellings(own)) {
             let (conversations, next) = self.list_page(&identity, "", 0).await?;
             // A mail whose sender is not proven leaves its conversation outbound.
             let is_written = |conversation: &ConversationSummary| {
@@ -333,7 +330,7 @@ impl Service {
         let listed = matches.all.iter().filter(|found| found.is_listed);
         let mut identities: u32 = listed.map(|found| found.shown_identities().len() as u32).sum();
         if let Target::Identity(identity, _) = target {
-            let spellings = self.context.spellings(identity).into_iter();
+            let spellings = self.spellings(identity).into_iter();
             let has_data = try_join_all(spellings.map(|spelling| self.has_data(spelling))).await?;
             identities -= u32::from(!has_data.contains(&true));
         }
@@ -385,7 +382,7 @@ impl Service {
 }
 
 async fn erase(
-    service: &Service,
+    service: &Customers,
     request: &v1::EraseCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {

@@ -11,9 +11,9 @@ use crate::access::{outside_scope, require_may_verify, require_supervisor};
 use crate::directory::within_lease;
 use crate::model::profile_id;
 use crate::stored::{Details, Profile};
-use crate::{Service, crm, v1};
+use crate::{Customers, crm, v1};
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::GetCustomerRequest where cell = kit::conversation_cell(&request.conversation_id)
         => get(service, request, call).await,
     v1::CreateCustomerRequest => create(service, request, call).await,
@@ -23,7 +23,7 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 });
 
 async fn get(
-    service: &Service,
+    service: &Customers,
     request: &v1::GetCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetCustomerResponse, Refusal> {
@@ -34,7 +34,7 @@ async fn get(
         (false, None, true) => service.visible(id, call).await?.value,
         (true, Some(key), true) => {
             let mut found = None;
-            for spelling in service.spellings_of(Some(key)).await? {
+            for spelling in service.spellings_of_key(Some(key)).await? {
                 if found.is_none() {
                     found = service.lookup(&spelling).await?.profile;
                 }
@@ -60,7 +60,7 @@ async fn get(
     Ok(v1::GetCustomerResponse { customer, has_crm: crm::is_connected(service)? })
 }
 
-fn describe(service: &Service, profile: &Profile) -> v1::Customer {
+fn describe(service: &Customers, profile: &Profile) -> v1::Customer {
     let mut customer = profile.to_api();
     // A caller can forge their number, even if it is known to be the customer's.
     for identity in &mut customer.identities {
@@ -69,7 +69,7 @@ fn describe(service: &Service, profile: &Profile) -> v1::Customer {
     customer
 }
 
-impl Service {
+impl Customers {
     /// Returns a profile that a call has created or changed, if its caller may see it.
     pub(crate) async fn written(
         &self,
@@ -83,14 +83,14 @@ impl Service {
 
 /// Validates an identity and the caller's right to mark it as verified.
 async fn parse_identity(
-    service: &Service,
+    service: &Customers,
     given: &v1::Identity,
     call: &ForwardCall,
 ) -> Result<Address, Refusal> {
     if given.verified {
         require_may_verify(principal(call)?)?;
     }
-    service.context.parse_identity("address", &given.account, &given.address).await
+    service.parse_identity("address", &given.account, &given.address).await
 }
 
 /// Sets a profile's details. The level and the external ID need a supervisor.
@@ -108,7 +108,7 @@ fn set_details(
 }
 
 async fn create(
-    service: &Service,
+    service: &Customers,
     request: &v1::CreateCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateCustomerResponse, Refusal> {
@@ -122,7 +122,7 @@ async fn create(
 }
 
 async fn insert(
-    service: &Service,
+    service: &Customers,
     request: &v1::CreateCustomerRequest,
     call: &ForwardCall,
 ) -> Result<Reference, Refusal> {
@@ -167,7 +167,7 @@ async fn insert(
 }
 
 async fn update(
-    service: &Service,
+    service: &Customers,
     request: &v1::UpdateCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateCustomerResponse, Refusal> {
@@ -184,7 +184,7 @@ async fn update(
 }
 
 async fn add(
-    service: &Service,
+    service: &Customers,
     request: &v1::AddIdentityRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddIdentityResponse, Refusal> {
@@ -207,11 +207,11 @@ async fn add(
 }
 
 async fn remove(
-    service: &Service,
+    service: &Customers,
     request: &v1::RemoveIdentityRequest,
     call: &ForwardCall,
 ) -> Result<v1::RemoveIdentityResponse, Refusal> {
-    let spellings = &service.spellings_of(request.identity.as_ref()).await?;
+    let spellings = &service.spellings_of_key(request.identity.as_ref()).await?;
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         require_supervisor(principal(call)?)?;

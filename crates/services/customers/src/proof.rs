@@ -1,13 +1,32 @@
 //! Links identities that the company has vouched for, and tells other services about proven ones.
 
 use futures::future::try_join_all;
-use kit::{Address, CustomerProfile, Customers, Stored, not_allowed, retry_on_conflict};
+use kit::{Address, Stored, not_allowed, retry_on_conflict};
 use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::{pointer_to, within_lease};
 use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, hash_of, profile_id};
 use crate::stored::{Details, Member, Pointer, Profile};
+
+/// The part of a customer's profile that other services use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CustomerProfile {
+    /// The profile's ID.
+    pub id: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The membership level. May be empty.
+    pub level: String,
+    /// The customer's tags.
+    pub tags: Vec<String>,
+    /// Every identity in the profile, including those that staff have merged without proof.
+    pub identities: Vec<Address>,
+    /// Those of them that staff have merely added. Their requests show the customer to no one.
+    pub claimed: Vec<Address>,
+    /// The other identities that are proven to be the same person as the one that was looked up.
+    pub verified: Vec<Address>,
+}
 
 /// The change that makes a set of identities one verified person.
 pub(crate) struct Plan {
@@ -30,7 +49,7 @@ impl Plan {
     }
 }
 
-impl Service {
+impl Customers {
     /// Decides how to link identities, without writing. `details` replace those that they set.
     pub(crate) async fn plan(
         &self,
@@ -154,9 +173,9 @@ fn is_race(refused: &Refusal) -> bool {
     matches!(refused.reason(), ErrorReason::Conflict | ErrorReason::AlreadyExists)
 }
 
-#[async_trait::async_trait]
-impl Customers for Service {
-    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+impl Customers {
+    /// Returns the profile that has this identity, if there is one.
+    pub async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
         let Some(found) = self.lookup(identity).await?.profile else {
             return Ok(None);
         };
@@ -179,7 +198,9 @@ impl Customers for Service {
         }))
     }
 
-    async fn find_level_and_tags(
+    /// Returns only the level and the tags of [`Self::find`]. On a node with a replica of the
+    /// customer's cell, this needs no quorum, and can miss the latest change.
+    pub async fn find_level_and_tags(
         &self,
         identity: &Address,
     ) -> Result<Option<CustomerProfile>, Refusal> {
@@ -198,7 +219,12 @@ impl Customers for Service {
         Ok(None)
     }
 
-    async fn find_with_crm(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+    /// Like [`Self::find`], after the company's CRM has had up to 2 s to set the level and the tags.
+    /// For a customer without a profile, the result has only those two values.
+    pub async fn find_with_crm(
+        &self,
+        identity: &Address,
+    ) -> Result<Option<CustomerProfile>, Refusal> {
         let current = Box::pin(self.fetch_level_and_tags(identity)).await?;
         let found = self.find(identity).await?;
         Ok(match current {
@@ -209,13 +235,18 @@ impl Customers for Service {
         })
     }
 
-    async fn link(&self, identities: &[Address]) -> Result<(), Refusal> {
+    /// Records that the company's backend has vouched for these identities being one person. This
+    /// is idempotent, and writes nothing if they are already linked.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if their residency differs or staff have put them in different profiles.
+    pub async fn link(&self, identities: &[Address]) -> Result<(), Refusal> {
         check_count("identities", identities.len(), IDENTITIES_MAX)?;
         let mut normal = Vec::new();
         for given in identities {
             let Address { account, customer } = address(&given.account, &given.customer)?;
             // A placeholder would make one person of all who have it, but must not stop a sign-in.
-            match self.context.parse_identity("address", &account, &customer).await {
+            match self.parse_identity("address", &account, &customer).await {
                 Ok(identity) if normal.contains(&identity) => {}
                 Ok(identity) => normal.push(identity),
                 Err(refused) => {
@@ -227,7 +258,13 @@ impl Customers for Service {
         self.link_proven(&normal, &details).await.map(drop)
     }
 
-    async fn attach(
+    /// Adds an identity to the profile of a conversation's customer, without proof. This is
+    /// idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the profile is full, the residency differs, or staff have put the
+    /// identity in another profile.
+    pub async fn attach(
         &self,
         conversation: &ConversationSummary,
         added: &Address,
@@ -235,7 +272,9 @@ impl Customers for Service {
         self.attach_to(conversation, added).await
     }
 
-    async fn caller_name(&self, caller: &Address) -> Result<String, Refusal> {
+    /// Returns the name in the profile that has a caller's number, or an empty string. A caller can
+    /// forge the number.
+    pub async fn caller_name(&self, caller: &Address) -> Result<String, Refusal> {
         let found = match self.lookup(caller).await?.profile {
             None => self.match_caller(caller).await,
             found => found,
@@ -243,7 +282,9 @@ impl Customers for Service {
         Ok(found.map(|found| found.value.details().name).unwrap_or_default())
     }
 
-    async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
+    /// Like [`Self::link`], for one email address on several mailboxes. It marks no identity as
+    /// verified, because a mail proves nothing about its sender.
+    pub async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
         let details = Details::default();
         self.link_identities(identities, &details, false).await.map(drop)
     }

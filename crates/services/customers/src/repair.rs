@@ -9,7 +9,7 @@ use kit::recovery::erasures::RestoredErasures;
 use kit::{CONTROL_GROUP, Entity as _, Job, Next, Order, Scan, Snapshot, Stored, Transaction};
 use proto_api::v1::Refusal;
 
-use crate::Service;
+use crate::Customers;
 use crate::stored::{Member, Profile, ProfileRepair};
 
 kit::entity!(|repair| ProfileRepair {
@@ -38,7 +38,7 @@ pub(crate) fn schedule(
 }
 
 /// The job of [`ProfileRepair`]. After a failure, it starts again with the first profile.
-pub(crate) struct RepairJob(pub(crate) Arc<Service>);
+pub(crate) struct RepairJob(pub(crate) Arc<Customers>);
 
 #[async_trait::async_trait]
 impl Job for RepairJob {
@@ -64,7 +64,7 @@ impl Job for RepairJob {
     }
 }
 
-impl Service {
+impl Customers {
     /// Makes the profiles that `profile` has merged point to it, unless they have changed since.
     async fn complete_merges(&self, profile: &Profile) -> Result<(), Refusal> {
         for merged in &profile.merged {

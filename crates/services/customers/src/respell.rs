@@ -13,7 +13,7 @@ use futures::future::join_all;
 use kit::{Address, Entity as _, Order, Scan, Stored, Transaction};
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::within_lease;
 use crate::model::cell_of;
 use crate::profiles::require_member;
@@ -31,7 +31,7 @@ kit::entity!(|respelled| Respelled {
 });
 
 /// Keeps the profiles of the cells that this node leads in the forms of their accounts.
-pub(crate) fn start(service: &Arc<Service>) {
+pub(crate) fn start(service: &Arc<Customers>) {
     let context = service.context.clone();
     let service = service.clone();
     let passes = async move {
@@ -91,11 +91,11 @@ impl Profile {
     }
 }
 
-impl Service {
+impl Customers {
     /// Describes the forms in which profiles must have their numbers.
     fn forms(&self) -> Vec<String> {
-        let forms = self.context.number_forms().into_iter();
-        let forms = forms.filter(|_| self.context.converts_addresses());
+        let forms = self.number_forms().into_iter();
+        let forms = forms.filter(|_| self.converts_addresses());
         forms.map(|(account, form)| format!("{account} {form:?}")).collect()
     }
 
@@ -125,13 +125,12 @@ impl Service {
 
     /// Gives each of a profile's numbers its account's form. Returns true if one had another.
     pub(crate) async fn respell(&self, profile: &Profile) -> Result<bool, Refusal> {
-        let context = &self.context;
         let mut has_changed = false;
         for member in profile.current_members() {
-            if !context.address_form(&member.account).has_numbers() {
+            if !self.address_form(&member.account).has_numbers() {
                 continue;
             }
-            let current = context.identity(&member.account, &member.address).await;
+            let current = self.identity(&member.account, &member.address).await;
             if member.is(&current) {
                 continue;
             }

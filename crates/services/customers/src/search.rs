@@ -8,10 +8,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use kit::{
-    CELL_WAIT, Cursors, Entity as _, Order, Returned, Scan, Stored, contact_address, group_name,
-    principal,
-};
+use kit::{CELL_WAIT, Cursors, Entity as _, Order, Returned, Scan, Stored, group_name, principal};
 use ports::requests::errors::field_invalid;
 use ports::requests::limits::PageLimits;
 use ports::requests::normalize;
@@ -24,7 +21,7 @@ use types::text::{is_east_asian, simplified, unaccented};
 
 use crate::callers::number_digits;
 use crate::stored::Profile;
-use crate::{Service, v1};
+use crate::{Customers, contact_address, v1};
 
 const PAGE: PageLimits = PageLimits { default: 50, max: 50 };
 /// The most index keys for a name as it is written, which leaves room for the addresses.
@@ -48,7 +45,7 @@ static TRADITIONAL: LazyLock<BTreeMap<char, Vec<char>>> = LazyLock::new(|| {
     forms
 });
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::SearchCustomersRequest => search(service, request, call).await,
 });
 
@@ -155,7 +152,7 @@ fn is_on_earlier_page(profile: &Record, prefixes: &BTreeSet<String>, cursor: &st
     })
 }
 
-impl Service {
+impl Customers {
     /// Returns the profiles with these IDs, or those that they were merged into.
     async fn with_ids(&self, ids: &[String]) -> Result<Vec<Profile>, Refusal> {
         let found = try_join_all(ids.iter().map(|id| self.resolve(id))).await?;
@@ -273,7 +270,7 @@ impl Service {
 }
 
 async fn search(
-    service: &Service,
+    service: &Customers,
     request: &v1::SearchCustomersRequest,
     call: &ForwardCall,
 ) -> Result<v1::SearchCustomersResponse, Refusal> {

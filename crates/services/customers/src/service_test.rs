@@ -20,12 +20,15 @@ use prost::Message as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as engine, ErrorReason, Principal, Refusal, Role};
 use service_testkit::{
-    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
+    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node,
 };
 
 use crate::model::{cell_of, hash_of};
 use crate::stored::{ErasureJob, Pointer};
 use crate::v1::*;
+use crate::{
+    ChannelAccounts, ChannelInfo, CustomerRequests, Customers, ListedTicket, RequestVisibility,
+};
 
 /// The identities of the conversations `c1-1`, `c1-2` and so on. The agent `li-wei` has them all.
 const CONVERSATIONS: [&str; 3] = ["app-us:ann", "mail-de:ann@example.com", "web-us:eve"];
@@ -40,7 +43,7 @@ const SIGNED_IN: &str = "web-us:u-4711";
 struct Others(Mutex<Vec<String>>, Mutex<bool>, Mutex<bool>, Mutex<bool>);
 
 #[async_trait::async_trait]
-impl Channels for Others {
+impl ChannelAccounts for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
         if *self.2.lock() {
             return None;
@@ -53,15 +56,8 @@ impl Channels for Others {
             ..ChannelInfo::default()
         })
     }
-    async fn send(&self, _: &Address, message: kit::CodeMessage<'_>) -> Result<(), Refusal> {
+    async fn send(&self, _: &Address, message: crate::CodeMessage<'_>) -> Result<(), Refusal> {
         self.0.lock().push(message.text.to_owned());
-        Ok(())
-    }
-    fn mailbox_for(&self, _: &str, _: &str) -> kit::SendingMailbox {
-        kit::SendingMailbox::Missing
-    }
-    fn enqueue(&self, _: &mut Transaction, _: &OutboxMessage) {}
-    async fn cancel(&self, _: &mut Transaction, _: u32, _: &str, _: u32) -> Result<(), Refusal> {
         Ok(())
     }
 }
@@ -103,6 +99,15 @@ impl CustomerRequests for Others {
         })
     }
     async fn check_contact(&self, _: &Principal, _: &Address) -> Result<(), Refusal> {
+        Ok(())
+    }
+    async fn tickets_of(&self, _: &Address, _: usize) -> Result<Vec<ListedTicket>, Refusal> {
+        Ok(Vec::new())
+    }
+    async fn add_replies(
+        &self,
+        _: &mut engine::SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
         Ok(())
     }
 }
@@ -197,6 +202,7 @@ fn declare_engine(handlers: &mut Handlers<EngineState>) {
 
 struct Fixture {
     node: TestNode,
+    service: Arc<Customers>,
     others: Arc<Others>,
     items: Items,
     open: Open,
@@ -213,18 +219,18 @@ impl Fixture {
         node.add_account("sms-us", "sms", "web-us");
         node.cluster.place_accounts("-de", &[2]);
         let others = Arc::new(Others::default());
-        provide!(node, others, [customer_requests, channels]);
-        provide!(node, Arc::<kit::testing::MemoryTickets>::default(), [tickets]);
         let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
-        node.context.links.personal_data.lock().push(data);
-        crate::register(&node.context, &mut node.registry);
+        node.context.extensions.personal_data.lock().push(data);
+        let service = crate::register(&node.context, &mut node.registry);
+        service.channels.set(&(others.clone() as _));
+        service.requests.set(&(others.clone() as _));
         let items = Items::default();
         let open = Open::default();
         let ended = Ended::default();
         let state = EngineState { items: items.clone(), open: open.clone(), ended: ended.clone() };
         node.serve_engine(&[declare_engine], state);
         node.start_runner();
-        Self { node, others, items, open, ended }
+        Self { node, service, others, items, open, ended }
     }
 
     /// Lets a millisecond pass, in which the conversation `c1-30` of an identity opens and ends.
@@ -290,7 +296,7 @@ impl Fixture {
     }
 
     async fn proven(&self, text: &str) -> Vec<Address> {
-        let customers = self.context.links.customers.get().unwrap();
+        let customers = &self.service;
         customers.find(&at(text)).await.unwrap().unwrap().verified
     }
 
@@ -335,7 +341,7 @@ async fn one_address_on_two_mailboxes_is_one_profile_and_stays_unverified() {
     let fixture = Fixture::new();
     let id = fixture.id_of("c1-2").await;
     let other = "mail-us:ann@example.com";
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     customers.link_mailboxes(&[at(MAIL), at(other)]).await.unwrap();
     let profile = fixture.get(other).await.unwrap();
     assert_eq!(profile.customer_id, id);
@@ -346,7 +352,7 @@ async fn one_address_on_two_mailboxes_is_one_profile_and_stays_unverified() {
 #[tokio::test(start_paused = true)]
 async fn profile_that_a_sign_in_has_created_takes_the_name_of_its_conversation() {
     let fixture = Fixture::new();
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     customers.link(&[at(SIGNED_IN), at("mail-us:quinn@example.com")]).await.unwrap();
     assert_eq!(fixture.get("c1-4").await.unwrap().details.unwrap().name, "Quinn");
     assert_eq!(fixture.get(SIGNED_IN).await.unwrap().details.unwrap().name, "Quinn");
@@ -366,7 +372,7 @@ async fn import_joins_automatic_profiles_and_can_be_repeated() {
     let before = fixture.get(MAIL).await.unwrap();
     assert_eq!(fixture.proven(MAIL).await, [at("app-us:ann")]);
     assert_eq!(fixture.level(MAIL).await.unwrap(), "gold");
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     assert_eq!(customers.find_level_and_tags(&at(MAIL)).await.unwrap().unwrap().level, "gold");
     fixture.import(ANN).await;
     assert_eq!(fixture.get("c1-1").await.unwrap(), before);
@@ -943,7 +949,7 @@ async fn profile_that_an_address_leads_to_leaves_out_what_it_only_claims() {
 #[tokio::test(start_paused = true)]
 async fn erasure_of_an_unknown_identity_reports_that_nothing_was_found() {
     let fixture = Fixture::new();
-    fixture.context.links.personal_data.lock().clear();
+    fixture.context.extensions.personal_data.lock().clear();
     let erase = EraseCustomerRequest {
         request_id: fixture.id(),
         customer_id: String::new(),
@@ -986,7 +992,7 @@ async fn data_that_is_stored_during_an_erasure_is_erased() {
     let translator =
         Arc::new(Translator { context: fixture.context.clone(), has_data: Mutex::new(true) });
     let data = Arc::downgrade(&(translator.clone() as Arc<dyn PersonalData>));
-    fixture.context.links.personal_data.lock().push(data);
+    fixture.context.extensions.personal_data.lock().push(data);
     let erase = EraseCustomerRequest {
         request_id: fixture.id(),
         customer_id: fixture.id_of("c1-3").await,

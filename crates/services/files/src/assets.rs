@@ -9,16 +9,18 @@
 //!   that record. An asset is therefore never deleted while it is in use.
 
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use kit::{
-    AssetKind, CONTROL_GROUP, DAY_MS, Entity, Job, Next, ServiceContext, Stored, Transaction,
-    contended, hex,
+    CONTROL_GROUP, DAY_MS, Entity, Job, Next, ServiceContext, Stored, Transaction, contended, hex,
 };
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use ring::digest;
+
+use crate::{AssetKind, Files};
 
 const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;
 
@@ -85,15 +87,13 @@ async fn renew<R: AssetRecord>(
 /// # Errors
 /// Returns `RECORD_QUOTA_EXCEEDED` if there are too many assets of its kind, `CONFLICT` while the same
 /// one is being deleted, or the refusal of its content.
-pub async fn put<R: AssetRecord>(
-    context: &ServiceContext,
-    bytes: Bytes,
-) -> Result<String, Refusal> {
+pub async fn put<R: AssetRecord>(files: &Files, bytes: Bytes) -> Result<String, Refusal> {
+    let context = &files.context;
     let id = hex(digest::digest(&digest::SHA256, &bytes).as_ref());
     let read = read_or_check_room::<R>(context, &id).await?;
     renew(context, &id, read.as_ref()).await?;
 
-    context.links.kept_files.get()?.put_asset(R::ASSET_KIND, bytes).await?;
+    files.put_asset(R::ASSET_KIND, bytes).await?;
     Ok(id)
 }
 
@@ -102,11 +102,12 @@ pub async fn put<R: AssetRecord>(
 /// # Errors
 /// Returns the refusal that `missing` gives for the first ID that names no asset.
 pub async fn claim<R: AssetRecord>(
-    context: &ServiceContext,
+    files: &Files,
     ids: &[String],
     writes: &mut Transaction,
     missing: impl Fn(&str) -> Refusal + Send,
 ) -> Result<(), Refusal> {
+    let context = &files.context;
     let mut reads = Vec::new();
     for id in ids {
         reads.push(context.store.get::<R>(CONTROL_GROUP, id));
@@ -131,12 +132,12 @@ pub async fn claim<R: AssetRecord>(
 /// # Errors
 /// Returns `NOT_FOUND` unless `uploader` has uploaded the asset, or the refusals of [`put`].
 pub async fn claim_upload<R: AssetRecord>(
-    context: &ServiceContext,
+    files: &Files,
     id: &str,
     uploader: Option<&Principal>,
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
-    let files = context.links.kept_files.get()?;
+    let context = &files.context;
     // This comes first, so that an invented ID gets no record.
     if let Some(uploader) = uploader {
         files.check_upload(R::ASSET_KIND, id, uploader).await?;
@@ -153,14 +154,14 @@ pub async fn claim_upload<R: AssetRecord>(
 
 /// Deletes the assets of one kind that nothing uses.
 pub struct Sweeper<R> {
-    context: ServiceContext,
+    files: Arc<Files>,
     record: PhantomData<R>,
 }
 
 impl<R> Sweeper<R> {
     /// Creates the job, which the service that declares `R` registers.
-    pub fn new(context: &ServiceContext) -> Self {
-        Self { context: context.clone(), record: PhantomData }
+    pub fn new(files: Arc<Files>) -> Self {
+        Self { files, record: PhantomData }
     }
 }
 
@@ -178,12 +179,12 @@ impl<R: AssetRecord> Job for Sweeper<R> {
         due: &Stored<R>,
         writes: &mut Transaction,
     ) -> Result<Next<R>, Refusal> {
-        let context = &self.context;
+        let context = &self.files.context;
         let id = due.value.id();
         writes.use_reserve();
 
         if due.value.is_deleting() {
-            context.links.kept_files.get()?.delete_asset(R::ASSET_KIND, &id).await?;
+            self.files.delete_asset(R::ASSET_KIND, &id).await?;
             Ok(Next::Done)
         } else if R::is_used(context, &id).await? {
             Ok(Next::Again(renewed(context, &id)))

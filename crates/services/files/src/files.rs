@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kit::{
-    Address, DAY_MS, DataClass, DataSubject, Entity, Files, KeptFiles as _, MINUTE_MS, Order,
-    PersonalData, Redaction, Scan, SingleRequest, SmallFile, Snapshot, Stored, Transaction,
-    contended, not_allowed, retry_on_conflict,
+    Address, DAY_MS, DataClass, DataSubject, Entity, MINUTE_MS, Order, PersonalData, Redaction,
+    Scan, SingleRequest, Snapshot, Stored, Transaction, contended, not_allowed, retry_on_conflict,
 };
 use ports::requests::errors::{exhausted, field_invalid, is_permanent, not_found, refusal};
 use proto_api::v1::customer_transcript_item::Content;
@@ -18,7 +17,7 @@ use crate::content::Description;
 use crate::model::{self, IMAGES_OWNER, REPLIES_OWNER, SOUNDS_OWNER, UNCLAIMED};
 use crate::storage::copies::Spread;
 use crate::stored::{File, Grant, Owner};
-use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, inline, settings};
+use crate::{Files, MAIL_BYTES_MAX, MIB, SmallFile, content, inline, settings};
 
 /// How long the record of an unfinished upload is kept.
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
@@ -68,7 +67,7 @@ pub(crate) fn record_id(owner: &Owner, attachment_id: &str) -> Result<String, Re
     Ok(model::file_id(&owner.hash, attachment_id))
 }
 
-impl Attachments {
+impl Files {
     /// Locates an owner's records.
     pub(crate) fn owner(&self, address: &Address) -> Result<Owner, Refusal> {
         let cells = self.context.cluster.account_cells(&address.account)?;
@@ -454,13 +453,23 @@ impl Attachments {
     }
 }
 
-#[async_trait::async_trait]
-impl Files for Attachments {
-    fn size_bytes_max(&self) -> u64 {
+impl Files {
+    /// Returns the size limit of a file, which is 0 if attachments are disabled.
+    pub fn size_bytes_max(&self) -> u64 {
         self.settings().map_or(0, |found| found.size_bytes_max)
     }
 
-    async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
+    /// Checks a file's size and type, and stores it durably. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE` or `NOT_ALLOWED` for a file that is never accepted, and a refusal
+    /// with a retry hint otherwise.
+    pub async fn put(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal> {
         let grant = Grant {
             owner: Some(self.uploading_owner(owner)?),
             name: name.to_owned(),
@@ -469,11 +478,20 @@ impl Files for Attachments {
         self.store(&grant, bytes).await
     }
 
-    async fn check(&self, name: &str, bytes: &Bytes) -> Result<(), Refusal> {
+    /// Makes the checks of [`Self::put`], and stores nothing.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE` or `NOT_ALLOWED` for a file that is never accepted.
+    pub async fn check(&self, name: &str, bytes: &Bytes) -> Result<(), Refusal> {
         self.describe_allowed(name, bytes).await.map(drop)
     }
 
-    async fn put_draft(
+    /// Like [`Self::put`], for a file that is deleted within a day unless a message uses it or a
+    /// ticket keeps it. The uploader is the label of the staff user or the API key.
+    ///
+    /// A new file for a ticket is stored in that ticket's cell even after the account has moved,
+    /// unless its residency is restricted. That spares the reply a commit in another cell.
+    pub async fn put_draft(
         &self,
         address: &Address,
         ticket_cell: Option<u32>,
@@ -501,18 +519,26 @@ impl Files for Attachments {
         self.store(&grant, bytes).await
     }
 
-    async fn put_mail(
+    /// Stores a mail's original or its HTML durably, up to 64 MiB, regardless of the settings for
+    /// attachments. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or a refusal with a retry hint.
+    pub async fn put_mail(
         &self,
         owner: &Address,
         name: &str,
         bytes: Bytes,
     ) -> Result<Attachment, Refusal> {
-        settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX)?;
+        settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX as u64)?;
         let grant = Grant { owner: Some(self.uploading_owner(owner)?), ..Grant::default() };
         self.store_checked(&grant, content::describe_mail(name), bytes).await
     }
 
-    async fn put_inbound(
+    /// Like [`Self::put`] or, with `is_mail`, like [`Self::put_mail`], for a file that has arrived
+    /// through a channel. Anyone can send one, so it leaves the room that is reserved for staff and
+    /// signed-in customers.
+    pub async fn put_inbound(
         &self,
         owner: &Address,
         name: &str,
@@ -520,7 +546,7 @@ impl Files for Attachments {
         is_mail: bool,
     ) -> Result<Attachment, Refusal> {
         let description = if is_mail {
-            settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX)?;
+            settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX as u64)?;
             content::describe_mail(name)
         } else {
             self.describe_allowed(name, &bytes).await?
@@ -528,11 +554,15 @@ impl Files for Attachments {
         self.store_checked(&self.inbound_grant(owner)?, description, bytes).await
     }
 
-    fn small_mail(&self, name: &str, bytes: &Bytes) -> Option<SmallFile> {
+    /// Describes a mail's original or its HTML if it is small enough to be a record. Nothing is stored
+    /// until [`Self::add_small`]. By default, no file is.
+    pub fn small_mail(&self, name: &str, bytes: &Bytes) -> Option<SmallFile> {
         inline::describe(name, bytes)
     }
 
-    async fn add_small(
+    /// Makes a transaction of `cell` store a small file, and keep it for a ticket unless `ticket_id`
+    /// is empty. If the file belongs in another cell, it is stored at once.
+    pub async fn add_small(
         &self,
         writes: &mut Transaction,
         cell: u32,
@@ -554,23 +584,29 @@ impl Files for Attachments {
         self.keep(address, &stored.id, ticket_id).await.map(drop)
     }
 
-    async fn put_recording(
+    /// Like [`Self::put_inbound`] for a mail, for the WAV file of a call's recording or of a voicemail.
+    pub async fn put_recording(
         &self,
         owner: &Address,
         name: &str,
         bytes: Bytes,
     ) -> Result<Attachment, Refusal> {
-        settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX)?;
+        settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX as u64)?;
         let grant = self.inbound_grant(owner)?;
         self.store_checked(&grant, content::describe_recording(name), bytes).await
     }
 
-    async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+    /// Returns a file with its detected type.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the owner has no such file.
+    pub async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {
         let (cell, file) = self.find(&self.owner(owner)?, id).await?;
         Ok((file.to_attachment(), self.content(cell, &file).await?))
     }
 
-    fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal> {
+    /// Returns a signed absolute URL of a file, which works for `ttl_ms`.
+    pub fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal> {
         let path = self.sign(&Grant {
             owner: Some(self.owner(owner)?),
             expires_wall_ms: self.context.now_ms().saturating_add(ttl_ms),
@@ -581,7 +617,7 @@ impl Files for Attachments {
     }
 }
 
-impl Attachments {
+impl Files {
     /// Exports a customer's files, or only those of one request.
     async fn export_files(
         &self,
@@ -609,7 +645,7 @@ impl Attachments {
 }
 
 #[async_trait::async_trait]
-impl PersonalData for Attachments {
+impl PersonalData for Files {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         self.export_files(&subject.identity, None).await
     }

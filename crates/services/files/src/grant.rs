@@ -5,12 +5,12 @@ use ports::requests::errors::{permission_denied, refusal};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::Attachments;
+use crate::Files;
 use crate::stored::Grant;
 
 const PURPOSE: TokenPurpose = TokenPurpose::AttachmentPath;
 
-impl Attachments {
+impl Files {
     /// Returns the path that permits `grant` at every node.
     pub(crate) fn sign(&self, grant: &Grant) -> String {
         let token = self.context.sign_token(PURPOSE, &grant.encode_to_vec(), grant.expires_wall_ms);

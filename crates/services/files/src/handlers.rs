@@ -13,12 +13,12 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::stored::{File, Grant};
-use crate::{Attachments, v1};
+use crate::{Files, v1};
 
 /// How long a path is valid.
 pub(crate) const PATH_MS: u64 = 10 * MINUTE_MS;
 
-kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
+kit::declare_handlers!(|service: &Arc<Files>, request, call| {
     v1::CreateUploadRequest => service.create_upload(request, call).await,
     v1::CreateUploadCheckRequest => crate::upload_check::create(service),
     v1::GetDownloadRequest => service.get_download(request, call).await,
@@ -28,7 +28,7 @@ fn customer(caller: &Principal) -> Address {
     Address { account: caller.account.clone(), customer: caller.name.clone() }
 }
 
-impl Attachments {
+impl Files {
     async fn create_upload(
         &self,
         request: &v1::CreateUploadRequest,

@@ -4,15 +4,24 @@
 //! message. In every other respect they are ordinary files.
 
 use bytes::Bytes;
-use kit::{Entity as _, SmallFile, Transaction};
+use kit::{Entity as _, Transaction};
 use ports::requests::errors::not_found;
 use proto_api::v1::{Attachment, Refusal};
 
 use crate::stored::{File, FileContent, Owner};
-use crate::{Attachments, content, model};
+use crate::{Files, content, model};
 
 /// The size of the largest body that is a record.
 const INLINE_BYTES_MAX: usize = 32 * 1024;
+
+/// A file that can commit together with the change that uses it.
+#[derive(Debug, Clone)]
+pub struct SmallFile {
+    /// Its description, with the ID that it will have.
+    pub attachment: Attachment,
+    /// Its content.
+    pub bytes: Bytes,
+}
 
 kit::entity!(|content| FileContent { kind: "attachment_content", id: content.id.clone() });
 
@@ -31,7 +40,7 @@ pub(crate) fn describe(name: &str, bytes: &Bytes) -> Option<SmallFile> {
     Some(SmallFile { attachment, bytes: bytes.clone() })
 }
 
-impl Attachments {
+impl Files {
     /// Adds the writes that store a small file in one of its owner's cells.
     pub(crate) async fn add_inline(
         &self,

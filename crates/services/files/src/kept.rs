@@ -6,8 +6,7 @@
 use bytes::Bytes;
 use futures::future::try_join_all;
 use kit::{
-    Address, AssetKind, Entity as _, KeptFiles, Stored, Transaction, not_allowed,
-    retry_on_conflict, sees_everything,
+    Address, Entity as _, Stored, Transaction, not_allowed, retry_on_conflict, sees_everything,
 };
 use ports::requests::errors::{no_routing_config, not_found};
 use proto_api::v1::{Attachment, Principal, Refusal, Role};
@@ -16,7 +15,7 @@ use crate::files::record_id;
 use crate::handlers::PATH_MS;
 use crate::model::{self, IMAGES_OWNER, REPLIES_OWNER, SOUNDS_OWNER};
 use crate::stored::{File, Grant, Owner};
-use crate::{Attachments, MIB, content, settings};
+use crate::{Files, MIB, content, settings};
 
 /// The largest asset, regardless of the settings for customers' files.
 const ASSET_BYTES_MAX: u64 = 10 * MIB;
@@ -24,6 +23,27 @@ const ASSET_BYTES_MAX: u64 = 10 * MIB;
 const TICKETS_MAX: usize = 256;
 /// The size up to which another service's transaction takes the records of files.
 const SHARED_BYTES_MAX: u64 = 128 * 1024;
+
+/// The kinds of files that belong to no customer. Each has its own IDs and its own quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AssetKind {
+    /// A raster image of an article.
+    Image,
+    /// A WAV file that callers hear.
+    Sound,
+    /// A file of a canned reply. The settings for attachments apply to it.
+    ReplyFile,
+}
+
+/// Tells whether a file from [`Files::keep`] is still needed, and who may read it.
+#[async_trait::async_trait]
+pub trait FileKeepers: Send + Sync {
+    /// Returns true if a ticket exists. The read is linearizable, because false can delete a file.
+    async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal>;
+
+    /// Returns true if a ticket exists, and the caller may see it.
+    async fn shows_ticket(&self, caller: &Principal, ticket_id: &str) -> Result<bool, Refusal>;
+}
 
 fn owner_of(kind: AssetKind) -> &'static str {
     match kind {
@@ -33,7 +53,7 @@ fn owner_of(kind: AssetKind) -> &'static str {
     }
 }
 
-impl Attachments {
+impl Files {
     /// Restarts the retention period of a file that is in use, by a ticket unless `ticket_id` is empty.
     pub(crate) fn hold(&self, file: &mut File, ticket_id: &str) {
         file.claim();
@@ -46,7 +66,7 @@ impl Attachments {
     }
 
     /// Returns true if the caller may read a file of a customer that they act for or see. See
-    /// [`KeptFiles::check_access`].
+    /// [`Files::check_access`].
     pub(crate) async fn may_read(&self, caller: &Principal, file: &File) -> Result<bool, Refusal> {
         if caller.role() == Role::Customer
             || sees_everything(caller)
@@ -54,7 +74,7 @@ impl Attachments {
         {
             return Ok(true);
         }
-        let keepers = self.context.links.file_keepers.get()?;
+        let keepers = self.keepers.get()?;
         for ticket_id in &file.ticket_ids {
             if keepers.shows_ticket(caller, ticket_id).await? {
                 return Ok(true);
@@ -90,7 +110,7 @@ impl Attachments {
     /// Removes a ticket from a file, and deletes the file if none of its other tickets exists.
     async fn release_in(&self, cell: u32, key: &str, ticket_id: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let keepers = self.context.links.file_keepers.get()?;
+        let keepers = self.keepers.get()?;
         retry_on_conflict!({
             let Some(found) = store.get::<File>(cell, key).await? else {
                 return Ok(());
@@ -118,7 +138,7 @@ impl Attachments {
     }
 
     /// Returns a grant for the assets of a kind, which is valid for as long as a path.
-    fn asset_grant(&self, kind: AssetKind) -> Result<Grant, Refusal> {
+    pub(crate) fn asset_grant(&self, kind: AssetKind) -> Result<Grant, Refusal> {
         let owner = Owner {
             account: String::new(),
             hash: owner_of(kind).to_owned(),
@@ -143,9 +163,13 @@ impl Attachments {
     }
 }
 
-#[async_trait::async_trait]
-impl KeptFiles for Attachments {
-    async fn keep(
+impl Files {
+    /// Keeps an owner's file for as long as a ticket exists, unless files have a shorter retention
+    /// period than tickets, and describes it. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the owner has no such file.
+    pub async fn keep(
         &self,
         owner: &Address,
         id: &str,
@@ -161,7 +185,13 @@ impl KeptFiles for Attachments {
         Err(not_found(File::KIND, id))
     }
 
-    async fn check_access(
+    /// Checks that a caller who names an owner's file only by its ID may read it. An ID is a hash of
+    /// the content, and grants nothing: staff must have uploaded the file, or see a ticket that keeps
+    /// it.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if they may not, as for a file that does not exist.
+    pub async fn check_access(
         &self,
         caller: &Principal,
         owner: &Address,
@@ -180,7 +210,9 @@ impl KeptFiles for Attachments {
         Err(not_found(File::KIND, id))
     }
 
-    async fn keep_with(
+    /// Makes a transaction of `cell` keep files as [`Self::keep`] does. Returns the IDs for which it
+    /// cannot, because they are elsewhere or the transaction is too large.
+    pub async fn keep_with(
         &self,
         writes: &mut Transaction,
         cell: u32,
@@ -205,7 +237,9 @@ impl KeptFiles for Attachments {
         Ok(others)
     }
 
-    async fn release(&self, owner: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {
+    /// Ends a ticket's hold on an owner's file, and deletes the file unless another ticket keeps
+    /// it. This is idempotent.
+    pub async fn release(&self, owner: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {
         let owner = self.owner(owner)?;
         let key = record_id(&owner, id)?;
         for &cell in &owner.cells {
@@ -214,7 +248,11 @@ impl KeptFiles for Attachments {
         Ok(())
     }
 
-    async fn put_asset(&self, kind: AssetKind, bytes: Bytes) -> Result<Attachment, Refusal> {
+    /// Stores an asset until it is deleted. Its ID is its SHA-256 hash, so this is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or `NOT_ALLOWED` if the content is not of that kind.
+    pub async fn put_asset(&self, kind: AssetKind, bytes: Bytes) -> Result<Attachment, Refusal> {
         settings::check_size(bytes.len() as u64, ASSET_BYTES_MAX)?;
         let (name, types, expected) = match kind {
             AssetKind::Image => {
@@ -230,7 +268,12 @@ impl KeptFiles for Attachments {
         self.store_checked(&self.asset_grant(kind)?, description, bytes).await
     }
 
-    fn asset_upload_path(
+    /// Returns a signed path for uploading an asset, which is deleted within a day unless
+    /// [`Self::keep_asset`] is called.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or `NOT_ALLOWED` if attachments are disabled.
+    pub fn asset_upload_path(
         &self,
         kind: AssetKind,
         name: &str,
@@ -248,11 +291,16 @@ impl KeptFiles for Attachments {
         }))
     }
 
-    fn asset_download_path(&self, kind: AssetKind, id: &str) -> Result<String, Refusal> {
+    /// Returns a signed path for downloading an asset.
+    pub fn asset_download_path(&self, kind: AssetKind, id: &str) -> Result<String, Refusal> {
         Ok(self.sign(&Grant { attachment_id: id.to_owned(), ..self.asset_grant(kind)? }))
     }
 
-    async fn check_upload(
+    /// Checks that a caller has uploaded an asset.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if they have not, as for an asset that does not exist.
+    pub async fn check_upload(
         &self,
         kind: AssetKind,
         id: &str,
@@ -269,19 +317,32 @@ impl KeptFiles for Attachments {
         }
     }
 
-    async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
+    /// Keeps an uploaded asset until it is deleted. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is none with this ID.
+    pub async fn keep_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
         let key = model::file_id(owner_of(kind), id);
         let kept = self.keep_in(self.assets_cell()?, &key, "").await?;
         kept.map(drop).ok_or_else(|| not_found(File::KIND, id))
     }
 
-    async fn get_asset(&self, kind: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+    /// Returns an asset from [`Self::put_asset`].
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is none with this ID.
+    pub async fn get_asset(
+        &self,
+        kind: AssetKind,
+        id: &str,
+    ) -> Result<(Attachment, Bytes), Refusal> {
         let found = if model::is_content_hash(id) { self.asset(kind, id).await? } else { None };
         let file = found.ok_or_else(|| not_found(File::KIND, id))?;
         Ok((file.to_attachment(), self.fetch(&file).await?))
     }
 
-    async fn delete_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
+    /// Deletes an asset, if it exists.
+    pub async fn delete_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal> {
         let delete = |writes: &mut Transaction, file: &Stored<File>| {
             if file.value.sha256 == id {
                 model::delete(writes, file, self.context.now_ms());

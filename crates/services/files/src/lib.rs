@@ -34,30 +34,42 @@ mod sent;
 mod service_test;
 mod settings;
 mod storage;
+#[cfg(any(test, debug_assertions))]
+pub mod testing;
 mod timers;
 mod upload_check;
 
 use std::sync::Arc;
 
-use kit::{Files, KeptFiles, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles};
+use kit::{LateBound, PeerHandler, PersonalData, Registry, ServiceContext};
 
 pub use content::{INLINE_TYPES, media_types};
+pub use inline::SmallFile;
+pub use kept::{AssetKind, FileKeepers};
+pub use storage::backup::StoredFile;
 pub use storage::copies::{files_to_copy, has_handed_over};
 pub use storage::health::METRICS;
 pub use storage::lost::{ACCEPTED_FILES_MAX, missing_paths};
 
 kit::include_messages!("antiphon.attachments", stored);
 
-/// The upper bound of the configurable size limit of a file.
-pub const SIZE_BYTES_MAX: u64 = kit::FILE_BYTES_MAX as u64;
-/// The largest mail, which is also the largest file that can be stored.
-const MAIL_BYTES_MAX: u64 = kit::MAIL_BYTES_MAX as u64;
+/// The upper bound of the configurable size limit of a file, in bytes.
+pub const FILE_BYTES_MAX: usize = 25 << 20;
+/// The size of the largest mail, which is also the largest file that can be stored, in bytes.
+pub const MAIL_BYTES_MAX: usize = 64 << 20;
+/// [`FILE_BYTES_MAX`], in the type of the settings.
+pub const SIZE_BYTES_MAX: u64 = FILE_BYTES_MAX as u64;
 const MIB: u64 = 1 << 20;
 /// The least bandwidth between two nodes at which file copies do not time out.
 pub const LINK_BYTES_PER_S_MIN: u64 = 128 * 1024;
 
-/// The service's state on one node.
-struct Attachments {
+/// Stores the files of conversations and tickets, and assets.
+///
+/// A file belongs to an owner: the account and the customer that its conversation was opened with,
+/// regardless of who uploaded it or which channel carried it.
+pub struct Files {
+    /// The tickets that keep files. The `tickets` service sets this.
+    pub keepers: LateBound<dyn FileKeepers>,
     context: ServiceContext,
     local: storage::local::LocalFiles,
     chunks: storage::copies::ChunksInFlight,
@@ -66,17 +78,10 @@ struct Attachments {
     health: storage::health::Health,
 }
 
-/// Adds the service to a node. Returns what a leader asks about the files of a message.
-pub fn register(
-    context: &ServiceContext,
-    registry: &mut Registry,
-) -> Arc<dyn ports::FileDescriptions> {
-    kit::use_links!(registry, context.links, [file_keepers]);
-    start(context, registry)
-}
-
-fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> {
-    let service = Arc::new(Attachments {
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) -> Arc<Files> {
+    let service = Arc::new(Files {
+        keepers: LateBound::default(),
         context: context.clone(),
         local: storage::local::LocalFiles::new(context),
         chunks: storage::copies::ChunksInFlight::default(),
@@ -85,14 +90,10 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
         health: storage::health::Health::new(&registry.metrics),
     });
     context.problems.add_source(&service);
-    let links = &context.links;
-    links.files.set(&(service.clone() as Arc<dyn Files>));
-    links.stored_files.set(&(service.clone() as Arc<dyn StoredFiles>));
-    (links.kept_files).set(&(service.clone() as Arc<dyn KeptFiles>));
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
     let copies: Arc<dyn kit::LocalCopies> = service.clone();
-    links.local_copies.lock().push(Arc::downgrade(&copies));
+    context.extensions.local_copies.lock().push(Arc::downgrade(&copies));
     let peer_handler: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(storage::copies::METHOD, &peer_handler);
 

@@ -174,7 +174,7 @@ pub(crate) fn parse_blob(blob: &str) -> Option<Blob<'_>> {
         [cell, hash, nonce, size] => (cell, None, hash, nonce, size),
         _ => return None,
     };
-    let size_bytes = size.parse().ok().filter(|size| *size <= MAIL_BYTES_MAX)?;
+    let size_bytes = size.parse().ok().filter(|size| *size <= MAIL_BYTES_MAX as u64)?;
     let cell = cell.parse().ok()?;
     (is_hex(hash) && is_hex(nonce)).then_some(Blob { cell, shard, size_bytes })
 }

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use crate::stored::{File, Grant};
-use crate::{Attachments, MIB, content, model};
+use crate::{Files, MIB, content, model};
 
 /// The memory for the transfers of one class, in MiB. A transfer takes at least 1. It shrinks with
 /// the node's memory.
@@ -114,7 +114,7 @@ impl Transfers {
     }
 }
 
-pub(crate) fn router(service: Arc<Attachments>) -> Router {
+pub(crate) fn router(service: Arc<Files>) -> Router {
     let methods = axum::routing::get(download).put(upload);
     let router = Router::new().route("/files/{token}", methods);
     let check = axum::routing::put(crate::upload_check::receive);
@@ -181,10 +181,7 @@ pub(crate) fn to_json(attachment: &Attachment) -> Value {
     })
 }
 
-async fn upload(
-    State(service): State<Arc<Attachments>>,
-    request: Request,
-) -> Result<Response, Failure> {
+async fn upload(State(service): State<Arc<Files>>, request: Request) -> Result<Response, Failure> {
     let mut grant = service.verify(request.uri().path())?;
     if !grant.attachment_id.is_empty() {
         return Err(permission_denied("the path permits only a download").into());
@@ -223,7 +220,7 @@ async fn read_body(body: Body, size: usize) -> Result<Bytes, Refusal> {
 }
 
 async fn download(
-    State(service): State<Arc<Attachments>>,
+    State(service): State<Arc<Files>>,
     request: Request,
 ) -> Result<Response, Failure> {
     let network = ClientNetwork::of(&request);

@@ -11,7 +11,7 @@ use proto_api::v1::{Attachment, Principal, Refusal, Role};
 
 use crate::files::record_id;
 use crate::stored::File;
-use crate::{Attachments, content};
+use crate::{Files, content};
 
 impl File {
     /// Describes the file for a sender who calls it `given`.
@@ -20,7 +20,7 @@ impl File {
     }
 }
 
-impl Attachments {
+impl Files {
     /// Returns a customer's file. It asks a quorum only if this node's replicas do not have it.
     async fn find_nearby(&self, address: &Address, id: &str) -> Result<File, Refusal> {
         let owner = self.owner(address)?;
@@ -58,7 +58,7 @@ impl Attachments {
 }
 
 #[async_trait::async_trait]
-impl FileDescriptions for Attachments {
+impl FileDescriptions for Files {
     async fn describe_sent(
         &self,
         sender: &Principal,

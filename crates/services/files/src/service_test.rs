@@ -16,9 +16,8 @@ use axum::http::{Request, Response};
 use bytes::Bytes;
 use kit::testing::{self, reachable_node};
 use kit::{
-    Address, AssetKind, CONTROL_GROUP, DAY_MS, DataSubject, Event, FileKeepers, Files, KeptFiles,
-    OutboundPause, PeerHandler, Peers, PersonalData, Registry, Retention, Runner, Transaction,
-    principal,
+    Address, CONTROL_GROUP, DAY_MS, DataSubject, Event, OutboundPause, PeerHandler, Peers,
+    PersonalData, Registry, Retention, Runner, Transaction, principal,
 };
 use parking_lot::Mutex;
 use platform::memory::ManualClock;
@@ -40,7 +39,7 @@ use tower::ServiceExt as _;
 
 use crate::files::UNCLAIMED_MS;
 use crate::stored::{File, Grant, Removal, WriteChunk};
-use crate::{Attachments, handlers, model, routes, settings, v1};
+use crate::{AssetKind, FileKeepers, Files, handlers, model, routes, settings, v1};
 
 const SITES: [&str; 3] = ["fra", "iad", "sha"];
 const ACCOUNT: &str = "web-us";
@@ -50,7 +49,7 @@ const CONVERSATION: &str = "c1-7";
 /// The network between the nodes. Each node is named after its site.
 #[derive(Default)]
 struct World {
-    running: Mutex<BTreeMap<String, Arc<Attachments>>>,
+    running: Mutex<BTreeMap<String, Arc<Files>>>,
     /// The bandwidth for requests, if it is limited. A request holds the lock while it travels.
     link_bytes_per_s: tokio::sync::Mutex<Option<u64>>,
     round_trip: Mutex<Duration>,
@@ -87,7 +86,7 @@ impl Peers for World {
 struct Cluster {
     node: TestNode,
     world: Arc<World>,
-    nodes: Vec<Arc<Attachments>>,
+    nodes: Vec<Arc<Files>>,
 }
 
 deref_to_node!(Cluster);
@@ -147,7 +146,7 @@ fn picture() -> Bytes {
 }
 
 /// Returns the paths of all files below a node's directory `attachments`.
-async fn paths(node: &Attachments) -> Vec<std::path::PathBuf> {
+async fn paths(node: &Files) -> Vec<std::path::PathBuf> {
     let disk = &node.context.env.disk;
     let mut dirs = vec![node.context.data_dir.join("attachments")];
     let mut paths = Vec::new();
@@ -178,7 +177,7 @@ impl Cluster {
             context.data_dir = format!("/{site}").into();
             context.problems = Default::default();
             let mut registry = Registry::default();
-            let service = crate::start(&context, &mut registry);
+            let service = crate::register(&context, &mut registry);
             if site == SITES[0] {
                 Runner::start(&context, registry.workers, registry.jobs);
             }
@@ -744,7 +743,7 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
         let cluster = Cluster::start();
         let node = &cluster.nodes[0];
         let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
-        node.context.links.file_keepers.set(&tickets);
+        node.keepers.set(&tickets);
         let id = cluster.put(0).await.unwrap().id;
         assert!(node.keep(&owner("eve"), &id, ticket_id).await.is_err());
         node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
@@ -760,7 +759,7 @@ async fn id_of_a_file_in_a_hidden_ticket_serves_only_those_who_have_its_content(
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
     let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
-    node.context.links.file_keepers.set(&tickets);
+    node.keepers.set(&tickets);
     let ann = owner("ann");
     let id = node.put(&ann, "", "diagnosis".into()).await.unwrap().id;
     let may_use =
@@ -801,7 +800,7 @@ async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
     let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
-    node.context.links.file_keepers.set(&tickets);
+    node.keepers.set(&tickets);
     let id = cluster.put(0).await.unwrap().id;
     for ticket_id in ["deleted", "open", "other"] {
         node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
@@ -817,7 +816,7 @@ async fn file_waits_days_for_its_tickets_and_stays_with_either() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
     let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
-    node.context.links.file_keepers.set(&tickets);
+    node.keepers.set(&tickets);
     cluster.retain(1, 1).await;
     let id = cluster.put(0).await.unwrap().id;
     let unused = node.put(&owner("ann"), "", "text".into()).await.unwrap().id;
@@ -879,8 +878,8 @@ async fn only_anonymous_uploads_count_against_their_owner_for_a_year_and_all_fil
 async fn backup_does_not_take_a_missing_replica_for_a_deleted_file() {
     let cluster = Cluster::start();
     let node = &*cluster.nodes[0];
-    assert_eq!(kit::StoredFiles::read(node, 1, "a/b").await.unwrap(), None);
-    assert!(kit::StoredFiles::read(node, 9, "a/b").await.is_err());
+    assert_eq!(node.read(1, "a/b").await.unwrap(), None);
+    assert!(node.read(9, "a/b").await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -906,7 +905,7 @@ async fn files_that_only_an_unreachable_node_holds_are_counted() {
     let cluster = Cluster::start();
     cluster.set_members(&["fra"]);
     cluster.put(0).await.unwrap();
-    let is_needed = || kit::StoredFiles::depend_on(&*cluster.nodes[1], "fra");
+    let is_needed = || cluster.nodes[1].depend_on("fra");
     let set_reachable = |value| cluster.node.cluster.nodes.lock()[0].is_reachable = value;
 
     let iad = cluster.world.running.lock().remove("iad").unwrap();

@@ -9,7 +9,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::stored::Settings;
-use crate::{Attachments, SIZE_BYTES_MAX, content, v1};
+use crate::{Files, SIZE_BYTES_MAX, content, v1};
 
 const SETTINGS_ID: &str = "attachments";
 
@@ -51,19 +51,19 @@ pub(crate) fn check_size(bytes: u64, limit: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
+kit::declare_handlers!(|service: &Arc<Files>, request, call| {
     v1::GetAttachmentSettingsRequest => get(service).await,
     v1::SetAttachmentSettingsRequest => set(service, request, call).await,
 });
 
-impl Attachments {
+impl Files {
     /// Returns the settings from the local replica.
     pub(crate) fn settings(&self) -> Result<Settings, Refusal> {
         self.context.store.local_settings(SETTINGS_ID)
     }
 }
 
-async fn get(service: &Attachments) -> Result<v1::GetAttachmentSettingsResponse, Refusal> {
+async fn get(service: &Files) -> Result<v1::GetAttachmentSettingsResponse, Refusal> {
     let read = service.context.store.get_or_local::<Settings>(SETTINGS_ID).await?;
     let Stored { value: found, revision } = Stored::or_defaults(read);
     let settings = Some(v1::AttachmentSettings {
@@ -74,7 +74,7 @@ async fn get(service: &Attachments) -> Result<v1::GetAttachmentSettingsResponse,
 }
 
 async fn set(
-    service: &Attachments,
+    service: &Files,
     request: &v1::SetAttachmentSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetAttachmentSettingsResponse, Refusal> {

@@ -1,6 +1,6 @@
 //! Where the bytes of files are: on the nodes' disks, or in a bucket.
 
-mod backup;
+pub(crate) mod backup;
 pub(crate) mod bucket;
 #[cfg(test)]
 mod bucket_test;

@@ -9,7 +9,7 @@ use kit::{
 use ports::requests::errors::is_permanent;
 use proto_api::v1::{ListConversationsRequest, Refusal};
 
-use crate::Attachments;
+use crate::Files;
 use crate::model::{self, REMOVAL_RETRY, UNCLAIMED};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Claim, File, Removal};
@@ -28,7 +28,7 @@ const CLAIMING_EVENTS: [&str; 6] = [
     "conversation.abandoned",
 ];
 
-pub(crate) fn register(service: &Arc<Attachments>, registry: &mut Registry) {
+pub(crate) fn register(service: &Arc<Files>, registry: &mut Registry) {
     registry.workers.push(Arc::new(ClaimScheduler));
     registry.jobs.push(Arc::new(Claims(service.clone())));
     registry.jobs.push(Arc::new(Expiry(service.clone())));
@@ -65,7 +65,7 @@ impl Worker for ClaimScheduler {
     }
 }
 
-struct Claims(Arc<Attachments>);
+struct Claims(Arc<Files>);
 
 #[async_trait::async_trait]
 impl Job for Claims {
@@ -92,7 +92,7 @@ impl Job for Claims {
     }
 }
 
-struct Expiry(Arc<Attachments>);
+struct Expiry(Arc<Files>);
 
 impl Expiry {
     /// Returns true if a conversation from before `wall_ms` has yet to claim its customer's files.
@@ -154,7 +154,7 @@ impl Expiry {
             let is_awaited = now_ms < file.created_wall_ms + KEEP_WAIT_MS;
             return Ok(is_awaited.then(|| DataClass::Files.expiry(now_ms)));
         }
-        let keepers = context.links.file_keepers.get()?;
+        let keepers = self.0.keepers.get()?;
         for id in &file.ticket_ids {
             if keepers.ticket_exists(id).await? {
                 return Ok(Some(file.expires_wall_ms + TICKET_CHECK_MS));
@@ -210,7 +210,7 @@ impl Job for Expiry {
     }
 }
 
-struct Removals(Arc<Attachments>);
+struct Removals(Arc<Files>);
 
 #[async_trait::async_trait]
 impl Job for Removals {

@@ -17,12 +17,12 @@ use tokio::time::timeout;
 
 use crate::handlers::PATH_MS;
 use crate::routes::{Failure, respond, too_slow};
-use crate::{Attachments, SIZE_BYTES_MAX, v1};
+use crate::{Files, SIZE_BYTES_MAX, v1};
 
 const PURPOSE: TokenPurpose = TokenPurpose::UploadCheck;
 
 /// Signs a path, which has no payload.
-pub(crate) fn create(service: &Attachments) -> Result<v1::CreateUploadCheckResponse, Refusal> {
+pub(crate) fn create(service: &Files) -> Result<v1::CreateUploadCheckResponse, Refusal> {
     let expires_wall_ms = service.context.now_ms() + PATH_MS;
     let token = service.context.sign_token(PURPOSE, &[], expires_wall_ms);
     Ok(v1::CreateUploadCheckResponse {
@@ -32,7 +32,7 @@ pub(crate) fn create(service: &Attachments) -> Result<v1::CreateUploadCheckRespo
 }
 
 pub(crate) async fn receive(
-    State(service): State<Arc<Attachments>>,
+    State(service): State<Arc<Files>>,
     Path(token): Path<String>,
     body: Body,
 ) -> Result<Response, Failure> {

@@ -108,7 +108,7 @@ impl ServiceContext {
         if id.is_empty() || !self.is_subject_to_privacy(caller) {
             return Ok(false);
         }
-        self.links.conversation_privacy.get()?.is_private_from(caller, id).await
+        self.privacy.get()?.is_private_from(caller, id).await
     }
 
     /// Returns true if a private queue hides a conversation from the caller: its own, or its ticket's.

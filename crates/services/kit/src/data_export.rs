@@ -14,7 +14,7 @@ const INDEXED_DAYS_MAX: usize = 24;
 const _: () = assert!(INDEXED_DAYS_MAX < records::limits::INDEX_KEYS_MAX);
 
 /// A table whose rows come from the records of one kind, in every cell. A service adds it to
-/// [`Links::export_tables`](crate::Links), and documents it in `docs/reference/data-export.md`.
+/// [`Extensions::export_tables`](crate::Extensions), and documents it in `docs/reference/data-export.md`.
 #[derive(Debug, Clone, Copy)]
 pub struct ExportTable {
     /// The table's name, such as `segments`.

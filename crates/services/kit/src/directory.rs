@@ -15,7 +15,7 @@ use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use types::ids::{AccountId, MachineVersion};
 use types::routing_config::{ChannelAccountConfig, Residency, RoutingConfig};
 
-use crate::{Channels, ServiceContext};
+use crate::ServiceContext;
 
 /// An enabled staff user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,21 +81,6 @@ pub trait StaffDirectory: Send + Sync {
         let user = self.get(name)?;
         Ok(user.map_or_else(|| name.to_owned(), |user| user.display_name))
     }
-}
-
-/// All staff, including the people who cannot sign in, for imports and exports.
-#[async_trait::async_trait]
-pub trait People: Send + Sync {
-    /// Returns the name of the user who has this address. If there is none, it adds a person who
-    /// cannot sign in until an admin invites them. Without a valid address, it matches imported
-    /// people by their name for display. This is idempotent, and sends nothing.
-    ///
-    /// # Errors
-    /// Returns a failure to reach the control group's leader.
-    async fn import(&self, email: &str, display_name: &str) -> Result<String, Refusal>;
-
-    /// Returns all users with their addresses, sorted by name, from the local replica.
-    fn everyone(&self) -> Result<Vec<StaffUser>, Refusal>;
 }
 
 /// The cluster's configuration, as this node knows it.
@@ -283,12 +268,11 @@ pub fn staffs(config: &RoutingConfig, agent: &str, queue: &str) -> bool {
 }
 
 impl ServiceContext {
-    /// Returns the channel account that an admin has chosen to send mail to staff. No other account
-    /// stands in for it, because an API key can point any other at its own server.
-    pub fn staff_mailbox(&self, channels: &dyn Channels) -> Option<String> {
-        let config = self.cluster.routing_config()?;
-        let mut accounts = config.channel_accounts.keys().map(ToString::to_string);
-        accounts.find(|account| channels.info(account).is_some_and(|info| info.sends_staff_mail))
+    /// Returns true if an account's channel is `voice` or `voice-*`.
+    pub fn is_phone_line(&self, account: &str) -> bool {
+        let routing = self.cluster.routing_config();
+        let config = routing.as_deref().and_then(|routing| account_config(routing, account));
+        config.is_some_and(|config| config.channel.as_str().split('-').next() == Some("voice"))
     }
 
     /// Returns the active routing configuration.

@@ -9,21 +9,16 @@
 //! `docs/contributing/add-a-service.md` has a complete example.
 
 pub mod access;
-pub mod address_form;
+mod address;
 pub mod agent_plans;
 pub mod block_list;
-pub mod daily_limits;
 pub mod data_export;
 pub mod directory;
 pub mod disk_room;
-pub mod given_addresses;
-pub mod identities;
+mod extensions;
 pub mod jobs;
-pub mod links;
-#[cfg(test)]
-pub mod links_test;
-pub mod mail_fields;
-pub mod portable;
+mod late_bound;
+mod personal_data;
 pub mod recovery;
 pub mod redaction;
 pub mod registry;
@@ -34,7 +29,6 @@ pub mod settings;
 pub mod single_requests;
 pub mod store;
 pub mod testing;
-pub mod unverified_access;
 pub mod vault;
 pub mod wording;
 
@@ -51,14 +45,14 @@ use proto_internal::raft::v1::ForwardCall;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use address_form::AddressForm;
+pub use address::Address;
 pub use data_export::{ExportRow, ExportTable};
 pub use directory::{
-    ClusterNode, ClusterView, NodeRole, People, StaffDirectory, StaffUser, is_built_in,
-    named_hours, queue_hours, staffs,
+    ClusterNode, ClusterView, NodeRole, StaffDirectory, StaffUser, is_built_in, named_hours,
+    queue_hours, staffs,
 };
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
-pub use given_addresses::{GivenAddress, contact_address};
+pub use extensions::Extensions;
 pub use jobs::breaker::CircuitBreaker;
 pub use jobs::cursor::{FeedGap, WorkerBacklog};
 pub use jobs::job::{AnyJob, Job, Next};
@@ -66,25 +60,9 @@ pub use jobs::retry::RetryPolicy;
 pub use jobs::runner::{METRICS, Runner, Worker};
 pub use jobs::sends::{SendGuard, SendsInFlight};
 pub use jobs::spans::Span;
-pub use links::{
-    Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
-    ChannelChange, ChannelInfo, Channels, ChatMention, ChatMessage, ChatReply, ChatRequest,
-    ChatRole, ChatTool, Coaching, CodeMessage, ConversationTags, Crm, CrmOrder, CustomerAccess,
-    CustomerProfile, CustomerRequests, Customers, DataSubject, DeferredWork, Delivery, Dialogue,
-    Dialogues, Dimension, EarlierMessage, Embeddings, Envelope, FileKeepers, Files, Forecasts,
-    HelpWidget, HelpWidgets, History, HistoryRows, Hook, Incidents, IntervalNeed, KeptFiles,
-    Knowledge, Link, Links, MailAddress, MailEnvelope, MeasureQuery, MeasureRow, MessageFile,
-    MessageRelation, Models, NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData,
-    Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, ReplySources,
-    RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, SampleRating, SampleSurveys,
-    Schedules, Search, SearchDocument, SearchHit, SearchHits, SearchQuery, SearchSource,
-    SenderRisk, SmallFile, SpokenSegment, StatusPeriod, StoredFile, StoredFiles, Thread,
-    TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingCopies, TrainingTask,
-    TrainingTitles, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
-};
-pub use links::{AddressHolder, AddressUse, ListedTicket};
-pub use links::{CONFIRMATION_THREAD_PREFIX, MailboxChoices, SendingMailbox};
+pub use late_bound::LateBound;
 pub use opening_hours::BusinessTime;
+pub use personal_data::{AddressHolder, AddressUse, DataSubject, PersonalData};
 pub use platform::keyring::token;
 pub use ports::requests::CONTROL_GROUP;
 pub use ports::requests::access::visibility::{
@@ -126,14 +104,11 @@ pub use store::paging::{
 pub use store::serial_numbers::SerialNumbers;
 pub use store::shared_read::SharedRead;
 pub use store::transaction::{Headroom, Transaction};
-pub use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};
 pub use types::time_units::{DAY_MS, HOUR_MS, MINUTE_MS};
-pub use unverified_access::UnverifiedAccess;
 pub use vault::credential::Credential;
 pub use vault::password_history::PasswordHistory;
 pub use vault::superseded_keys::SupersededKey;
 pub use vault::{NamedSecret, SealedValue, SecretPurpose, Vault, covers_accounts};
-pub use wording::first_name::first_name;
 // For `declare_handlers!` and `record_kind!`.
 #[doc(hidden)]
 pub use inventory;
@@ -143,14 +118,6 @@ pub use ports::requests::methods;
 pub use proto_api::rpc::Rpc;
 #[doc(hidden)]
 pub use rpc::writes::require_receipt;
-
-/// The target of the log lines that say what became of each message on a channel.
-pub const MESSAGE_LOG: &str = "messages";
-
-/// The upper bound of the configurable size limit of a file, in bytes.
-pub const FILE_BYTES_MAX: usize = 25 << 20;
-/// The size of the largest mail, in bytes.
-pub const MAIL_BYTES_MAX: usize = 64 << 20;
 
 /// The days that are added to the archive's retention, which starts only when a conversation has
 /// ended and was evicted from memory.
@@ -165,8 +132,10 @@ pub struct ServiceContext {
     pub store: Store,
     /// The public RPCs of the engine and of the other services.
     pub api: ApiClient,
-    /// The other services on this node.
-    pub links: Links,
+    /// What the services have added to the jobs that cover all of them.
+    pub extensions: Extensions,
+    /// Tells whether a private queue hides a ticket. The `tickets` service sets this.
+    pub privacy: LateBound<dyn ConversationPrivacy>,
     /// The same service on other nodes.
     pub peers: Arc<dyn Peers>,
     /// The problems that this node reports in `antiphon status` and on the console's cluster page.

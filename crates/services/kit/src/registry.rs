@@ -103,7 +103,6 @@ pub struct Registry {
     pub routes: Vec<axum::Router>,
     /// The node's metrics registry.
     pub metrics: platform::telemetry::metrics::Registry,
-    pub(crate) used_links: Vec<crate::links::UsedLink>,
 }
 
 impl Registry {

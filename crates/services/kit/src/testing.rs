@@ -6,8 +6,6 @@
 
 #[cfg(any(test, debug_assertions))]
 mod hooks;
-#[cfg(any(test, debug_assertions))]
-mod links;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,11 +30,9 @@ use crate::{ApiClient, ClusterView, ServiceContext, StaffDirectory, StaffUser, S
 
 #[cfg(any(test, debug_assertions))]
 pub use hooks::{
-    MemoryAuditLog, WithoutAccount, fill, leave_room_for_staff_only, put_with_former_period,
-    second_node, set_retention,
+    MemoryAuditLog, WithoutAccount, as_neighbor, fill, leave_room_for_staff_only,
+    put_with_former_period, second_node, set_retention,
 };
-#[cfg(any(test, debug_assertions))]
-pub use links::{Enqueued, MemoryChannels, MemoryTickets, TicketState};
 
 /// The record store of one group, without replication.
 pub struct MemoryGroup {
@@ -326,7 +322,8 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         cluster: Arc::new(MemoryCluster::default()),
         node_name: "fra-n1".to_owned(),
         site: "fra".to_owned(),
-        links: crate::Links::default(),
+        extensions: crate::Extensions::default(),
+        privacy: crate::LateBound::default(),
         peers: Arc::new(LoopbackPeers::default()),
         problems: ports::Problems::default(),
         data_dir: "/data".into(),

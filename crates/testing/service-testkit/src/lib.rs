@@ -1,19 +1,18 @@
 //! The fixture for the unit tests of services.
 //!
 //! A [`TestNode`] runs one service on the in-memory stores of [`kit::testing`]. A service's
-//! own fixture wraps the node, and adds only its fakes and its requests. [`fake_mail`] is a mail
+//! own fixture wraps the node, and adds its neighbors and its requests. [`fake_mail`] is a mail
 //! server, which chaos scenarios and benchmarks use too.
 //!
 //! ```text
 //! let mut node = TestNode::with_routing(SAMPLE_ROUTING);
-//! provide!(node, Arc::new(MemoryHistory::default()), [history]);
-//! crate::register(&node.context, &mut node.registry);
+//! let files = files::testing::start(&node.context, &mut node.registry);
+//! crate::register(&node.context, &mut node.registry, files);
 //! node.start_runner();
 //! node.call(v1::ListRegionsRequest {}).await?;
 //! ```
 
 pub mod fake_mail;
-mod links;
 mod node;
 
 use futures::future::BoxFuture;
@@ -23,7 +22,6 @@ use proto_api::v1::{ConversationSummary, GetConversationResponse, Principal, Ref
 use types::routing_config::RoutingConfig;
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING;
-pub use links::{MemoryAssets, MemoryHistory};
 pub use node::TestNode;
 
 /// A manual clock whose date is in doubt. Advancing it counts as a jump.
@@ -64,16 +62,6 @@ pub fn conversation_response(
     conversation: Option<ConversationSummary>,
 ) -> BoxFuture<'static, Result<GetConversationResponse, Refusal>> {
     Box::pin(std::future::ready(Ok(GetConversationResponse { conversation, ..Default::default() })))
-}
-
-/// Makes a fake in an `Arc` the provider of these links, for as long as the node exists.
-#[macro_export]
-macro_rules! provide {
-    ($node:ident, $fake:expr, [$($link:ident),+]) => {{
-        let fake = ::std::sync::Arc::clone(&$fake);
-        $($node.context.links.$link.set(&(fake.clone() as _));)+
-        $node.keep_alive(fake);
-    }};
 }
 
 /// Gives a fixture the fields and methods of the [`TestNode`] in its field `node`.

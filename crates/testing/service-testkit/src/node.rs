@@ -103,7 +103,7 @@ impl TestNode {
         });
     }
 
-    /// Keeps a fake for as long as the node exists, because the context refers to it only weakly.
+    /// Keeps a fake for as long as the node exists, because services refer to it only weakly.
     pub fn keep_alive(&mut self, fake: Arc<dyn Send + Sync>) {
         self.fakes.push(fake);
     }

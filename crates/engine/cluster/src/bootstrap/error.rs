@@ -247,9 +247,6 @@ pub enum NodeError {
     /// An I/O operation failed.
     #[error("I/O error: {0}")]
     Disk(#[from] io::Error),
-    /// A service uses a link that no other service provides.
-    #[error("{0}")]
-    MissingLink(String),
 }
 
 impl NodeError {
@@ -303,9 +300,7 @@ impl NodeError {
                 _ => "IO_FAILED",
             },
             Self::Log(_) | Self::Snapshots(_) => "IO_FAILED",
-            Self::Replica(_) | Self::Group(_) | Self::Members(_) | Self::MissingLink(_) => {
-                "START_FAILED"
-            }
+            Self::Replica(_) | Self::Group(_) | Self::Members(_) => "START_FAILED",
         }
     }
 

@@ -21,7 +21,7 @@ use crate::inbound::webhook::log::{SILENCE_MAX_MS, replace_log};
 use crate::inbound::webhook::state::latest_message_ms;
 use crate::model::hash;
 use crate::outbound::rules::millis;
-use crate::service::{Service, no_adapter};
+use crate::service::{Channels, no_adapter};
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, NodeFindings, Outgoing, SiteState};
 use crate::v1::{self, ChannelCheck, CheckResult, CheckSubject, ProblemCause, WebhookState};
@@ -68,7 +68,7 @@ fn check_of(subject: CheckSubject, result: Option<Result<(), ProviderError>>) ->
     ChannelCheck { subject: subject.into(), result: result.into(), problem, ..Default::default() }
 }
 
-impl Service {
+impl Channels {
     /// Returns what this node knows about an account, after asking the provider if `checks` is true.
     pub(crate) async fn inspect(&self, account: &str, checks: bool) -> NodeFindings {
         NodeFindings {
@@ -142,7 +142,7 @@ impl Service {
         let name = &request.account;
         let message = Outgoing {
             key: hash(&[name, &request.address, &request.request_id]),
-            recipient: self.context.identity(name, &request.address).await.customer,
+            recipient: self.customers.identity(name, &request.address).await.customer,
             text: "This is a test message.".to_owned(),
             is_automatic: true,
             is_test: true,
@@ -157,7 +157,7 @@ impl Service {
 }
 
 pub(crate) async fn test(
-    service: &Service,
+    service: &Channels,
     request: &v1::TestChannelRequest,
 ) -> Result<v1::TestChannelResponse, Refusal> {
     let name = &request.account;

@@ -5,7 +5,7 @@
 use channel_adapter::{Bounce, DeliveryStatus, OutboundMessage, ProviderError, Secrets};
 
 use crate::accounts::problems::to_problem;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::v1::FailedCalls;
 
 /// The kinds of failure that a node remembers for one account.
@@ -17,7 +17,7 @@ const TEXT_CHARS_MIN: usize = 3;
 /// How much of each of a message's texts is searched.
 const SEARCHED_CHARS_MAX: usize = 16 * 1024;
 
-impl Service {
+impl Channels {
     /// Counts a failure that the provider reports after it has accepted the message. Its words are
     /// left out, because the message that they may quote is not at hand.
     pub(crate) fn note_failed_report(&self, account: &str, status: &DeliveryStatus) {

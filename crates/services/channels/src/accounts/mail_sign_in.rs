@@ -21,14 +21,14 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::accounts::mailboxes::explain;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{MailSignIn, SignInAttempt};
 use crate::v1::{self, MailApp, MailProvider};
 
 const ATTEMPT: TokenPurpose = TokenPurpose::MailAttempt;
 const SIGN_IN: TokenPurpose = TokenPurpose::MailSignIn;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::ListMailAppsRequest => list_apps(service).await,
     v1::SetMailAppRequest => set_app(service, request, call).await,
     v1::StartMailSignInRequest => start(service, request, call).await,
@@ -49,7 +49,7 @@ fn app_name(provider: MailProvider) -> String {
     format!("mail-app/{}", provider.as_str_name())
 }
 
-impl Service {
+impl Channels {
     fn wrap(
         &self,
         call: &ForwardCall,
@@ -93,7 +93,10 @@ impl Service {
     }
 }
 
-async fn stored_app(service: &Service, provider: MailProvider) -> Result<Option<MailApp>, Refusal> {
+async fn stored_app(
+    service: &Channels,
+    provider: MailProvider,
+) -> Result<Option<MailApp>, Refusal> {
     let name = app_name(provider);
     let Some(sealed) = service.context.store.get::<SealedValue>(CONTROL_GROUP, &name).await? else {
         return Ok(None);
@@ -102,7 +105,7 @@ async fn stored_app(service: &Service, provider: MailProvider) -> Result<Option<
     MailApp::decode(bytes.as_slice()).map(Some).map_err(|_| internal("a mail app is corrupt"))
 }
 
-async fn list_apps(service: &Service) -> Result<v1::ListMailAppsResponse, Refusal> {
+async fn list_apps(service: &Channels) -> Result<v1::ListMailAppsResponse, Refusal> {
     let mut apps = Vec::new();
     for provider in [MailProvider::Google, MailProvider::Microsoft] {
         if let Some(app) = stored_app(service, provider).await? {
@@ -113,7 +116,7 @@ async fn list_apps(service: &Service) -> Result<v1::ListMailAppsResponse, Refusa
 }
 
 async fn set_app(
-    service: &Service,
+    service: &Channels,
     request: &v1::SetMailAppRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetMailAppResponse, Refusal> {
@@ -144,7 +147,7 @@ async fn set_app(
 }
 
 async fn consent_for(
-    service: &Service,
+    service: &Channels,
     request: &v1::StartMailSignInRequest,
 ) -> Result<Consent, Refusal> {
     let app = stored_app(service, request.provider()).await?;
@@ -169,7 +172,7 @@ async fn consent_for(
 }
 
 async fn start(
-    service: &Service,
+    service: &Channels,
     request: &v1::StartMailSignInRequest,
     call: &ForwardCall,
 ) -> Result<v1::StartMailSignInResponse, Refusal> {
@@ -196,7 +199,7 @@ async fn start(
 }
 
 async fn finish(
-    service: &Service,
+    service: &Channels,
     request: &v1::FinishMailSignInRequest,
     call: &ForwardCall,
 ) -> Result<v1::FinishMailSignInResponse, Refusal> {

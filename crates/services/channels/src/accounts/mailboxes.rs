@@ -21,7 +21,7 @@ use crate::accounts::grants::StoredTokens;
 use crate::accounts::problems::to_problem;
 use crate::accounts::settings::change;
 use crate::model::{hash, secret_name};
-use crate::service::{Service, no_adapter, value_or_default};
+use crate::service::{Channels, no_adapter, value_or_default};
 use crate::stored::{Account, MailSignIn};
 use crate::v1::{self, ChannelSettings, MailboxSource};
 
@@ -37,7 +37,7 @@ const MAILBOX_OPTIONS: [&str; 3] = ["address", "imap_host", "graph_url"];
 /// The options that a new sign-in to the same mailbox keeps.
 const KEPT_OPTIONS: [&str; 3] = ["subject", "size_max_mib", "imap_mailbox"];
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::SuggestMailServersRequest => suggest(service, request, call).await,
     v1::CheckMailboxRequest => Box::pin(check(service, request, call)).await,
     v1::SendTestMailRequest => Box::pin(send_test(service, request, call)).await,
@@ -65,7 +65,7 @@ fn options_of(sign_in: &MailSignIn) -> Result<Options, Refusal> {
 
 /// Returns a client for a mailbox, and its sign-in unless the mailbox is connected.
 async fn client_for(
-    service: &Service,
+    service: &Channels,
     source: Option<&MailboxSource>,
     call: &ForwardCall,
 ) -> Result<(MailClient, Option<MailSignIn>), Refusal> {
@@ -90,7 +90,7 @@ async fn client_for(
     Ok((client.map_err(invalid_option)?, Some(sign_in)))
 }
 
-async fn connected_client(service: &Service, name: &str) -> Result<MailClient, Refusal> {
+async fn connected_client(service: &Channels, name: &str) -> Result<MailClient, Refusal> {
     let context = &service.context;
     if context.store.is_outbound_paused() {
         return Err(not_allowed("channels are paused after a restore"));
@@ -125,7 +125,7 @@ async fn in_time<T>(
 }
 
 async fn suggest(
-    service: &Service,
+    service: &Channels,
     request: &v1::SuggestMailServersRequest,
     call: &ForwardCall,
 ) -> Result<v1::SuggestMailServersResponse, Refusal> {
@@ -143,7 +143,7 @@ async fn suggest(
 }
 
 async fn check(
-    service: &Service,
+    service: &Channels,
     request: &v1::CheckMailboxRequest,
     call: &ForwardCall,
 ) -> Result<v1::CheckMailboxResponse, Refusal> {
@@ -167,7 +167,7 @@ async fn check(
 }
 
 async fn send_test(
-    service: &Service,
+    service: &Channels,
     request: &v1::SendTestMailRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendTestMailResponse, Refusal> {
@@ -189,7 +189,7 @@ async fn send_test(
 }
 
 async fn find_test(
-    service: &Service,
+    service: &Channels,
     request: &v1::FindTestMailRequest,
     call: &ForwardCall,
 ) -> Result<v1::FindTestMailResponse, Refusal> {
@@ -238,7 +238,7 @@ fn apply_sign_in(settings: &mut ChannelSettings, sign_in: &MailSignIn) -> bool {
 }
 
 /// Refuses a mailbox that another account reads, because each mail would become two requests.
-fn check_unused(service: &Service, account: &str, sign_in: &MailSignIn) -> Result<(), Refusal> {
+fn check_unused(service: &Channels, account: &str, sign_in: &MailSignIn) -> Result<(), Refusal> {
     let address = option_of(&sign_in.options, "address");
     for other in service.context.store.local_control().all::<Account>()? {
         let is_same = option_of(&other.value.settings().options, "address") == address;
@@ -251,7 +251,7 @@ fn check_unused(service: &Service, account: &str, sign_in: &MailSignIn) -> Resul
 }
 
 async fn connect(
-    service: &Service,
+    service: &Channels,
     request: &v1::ConnectMailboxRequest,
     call: &ForwardCall,
 ) -> Result<v1::ConnectMailboxResponse, Refusal> {

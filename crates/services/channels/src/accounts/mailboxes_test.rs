@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use channel_adapter::{Cause, TokenStore as _, Tokens};
-use kit::{HOUR_MS, MINUTE_MS, NewRequest};
+use kit::{HOUR_MS, MINUTE_MS};
 use opening_hours::Hours;
 use proto_api::v1::{ErrorReason, Principal, Role};
 use service_testkit::fake_mail::{Limits, Listeners, MailServer};
 
+use crate::NewRequest;
 use crate::accounts::grants::StoredTokens;
 use crate::fixture_test::{Fixture, MAIL, SALES, wait};
 use crate::inbound::acknowledgment::write;

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use channel_adapter::{Consent, Event, InboundMessage, Suspended};
-use kit::portable::{self, File, ImportRun, Item, Verdict};
-use kit::{CONTROL_GROUP, CodeMessage, Credential, Transaction};
+use interchange::{File, ImportRun, Item, Portable as _, Verdict};
+use kit::{CONTROL_GROUP, Credential, Transaction};
 use ports::requests::errors::{RefusalExt as _, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::CodeMessage;
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
 use crate::model::{identity, identity_id};
 use crate::stored::{OptOut, Origin};
@@ -21,11 +22,10 @@ fn move_chat(node: &Fixture) {
 #[tokio::test(start_paused = true)]
 async fn opt_outs_reply_windows_and_sent_messages_are_remembered() {
     let node = Fixture::start().await;
-    let channels = node.context.links.channels.get().unwrap();
     let credential = &Credential::new(1, &["code"]);
     let send = async |name: &str, text: &str| {
         let code = CodeMessage { key: text, text, language: "en", credential };
-        channels.send(&identity(CHAT, name), code).await
+        node.service.send(&identity(CHAT, name), code).await
     };
     let stop = InboundMessage { consent: Some(Consent::Withdrawn), ..written("ann", "STOP") };
     node.receive(CHAT, stop).await;
@@ -110,13 +110,13 @@ async fn opt_outs_move_with_their_number() {
     let mut writes = Transaction::default();
     writes.put(&OptOut { id: identity_id(&identity("former", "ann")), ..OptOut::default() });
     store.commit(1, writes).await.unwrap();
-    let portable = old.context.links.portable_opt_outs.get().unwrap();
+    let portable = &old.service;
     let exported = portable.export("", &BTreeSet::new()).await.unwrap();
     let (senders, opt_outs): (Vec<_>, _) =
         exported.items.into_iter().partition(|item| matches!(item, Item::Sender(_)));
 
     let node = Fixture::start().await;
-    let portable = node.context.links.portable_opt_outs.get().unwrap();
+    let portable = &node.service;
     portable.import(&senders, &Export).await.unwrap();
     for expected in [Verdict::Added, Verdict::Existing] {
         let outcomes = portable.import(&opt_outs, &Export).await.unwrap();
@@ -132,12 +132,11 @@ async fn opt_outs_move_with_their_number() {
 async fn outcomes_of_a_mixed_import_are_in_the_order_of_its_items() {
     let node = Fixture::start().await;
     let hash = identity_id(&identity(CHAT, "ann"));
-    let opt_out = portable::OptOut { hash, created_ms: 1, ends_with_next_message: false };
-    let sender = portable::Sender { account: CHAT.to_owned(), hashes: Vec::new() };
+    let opt_out = interchange::OptOut { hash, created_ms: 1, ends_with_next_message: false };
+    let sender = interchange::Sender { account: CHAT.to_owned(), hashes: Vec::new() };
 
-    let owner = node.context.links.portable_opt_outs.get().unwrap();
     let items = [Item::OptOut(opt_out), Item::Sender(sender)];
-    let outcomes = owner.import(&items, &Export).await.unwrap();
+    let outcomes = node.service.import(&items, &Export).await.unwrap();
     let verdicts = Vec::from_iter(outcomes.into_iter().map(|one| one.verdict));
     assert_eq!(verdicts, [Verdict::Added, Verdict::Existing]);
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use channel_adapter::{AdapterSpec, OptionSpec};
-use kit::mail_fields::is_address;
 use kit::recovery::endings::Ending;
 use kit::{
     Entity as _, Scan, SealedValue, Stored, Transaction, authorize_private_host, check_revision,
@@ -21,8 +20,9 @@ use crate::accounts::grants::{grant_of, tokens_name};
 use crate::accounts::problems::from_public;
 use crate::failover::health::health_event;
 use crate::inbound::webhook::state::summarize;
+use crate::mail_fields::is_address;
 use crate::model::{account_key, secret_name};
-use crate::service::{Service, value_or_default};
+use crate::service::{Channels, value_or_default};
 use crate::stored::{Account, Health, InboundBacklog, SiteState, WebhookLog};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
 
@@ -38,7 +38,7 @@ const FORM_SENDERS_MAX: usize = 100;
 /// The limit of `ChannelSettings.allowed_senders` in the schema.
 const ALLOWED_SENDERS_MAX: usize = 500;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::ListAdaptersRequest => {
         let adapters =
             service.factories.values().map(|factory| adapter_info(factory.spec())).collect();
@@ -72,7 +72,7 @@ fn add_listed(senders: &mut Vec<String>, address: &str, count_max: usize) -> Res
     Ok(())
 }
 
-impl Service {
+impl Channels {
     /// Adds an address to an account's `allowed_senders`. This is idempotent.
     pub(crate) async fn allow_sender(
         &self,
@@ -98,7 +98,7 @@ impl Service {
 }
 
 async fn add_form_sender(
-    service: &Service,
+    service: &Channels,
     request: &v1::AddFormSenderRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddFormSenderResponse, Refusal> {
@@ -135,7 +135,7 @@ fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
 
 /// Returns an account with its health, as admins see it.
 pub(crate) fn describe(
-    service: &Service,
+    service: &Channels,
     name: &str,
     config: &ChannelAccountConfig,
     account: Option<&Account>,
@@ -200,7 +200,7 @@ fn hide_from_agent(channel: &mut v1::Channel) {
     }
 }
 
-async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
+async fn list(service: &Channels, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
     let config = service.context.routing_config()?;
     let is_agent = principal(call)?.role() == Role::Agent;
     let mut channels = Vec::new();
@@ -218,7 +218,7 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsR
 }
 
 async fn get(
-    service: &Service,
+    service: &Channels,
     request: &v1::GetChannelRequest,
 ) -> Result<v1::GetChannelResponse, Refusal> {
     let name = &request.account;
@@ -238,7 +238,7 @@ async fn get(
 }
 
 fn check_settings(
-    service: &Service,
+    service: &Channels,
     account: &str,
     settings: &ChannelSettings,
 ) -> Result<(), Refusal> {
@@ -314,7 +314,7 @@ fn check_kept_secrets(
 
 /// Checks the servers that the options name, if the options or the allowance have changed.
 async fn check_servers(
-    service: &Service,
+    service: &Channels,
     call: &ForwardCall,
     before: &ChannelSettings,
     settings: &ChannelSettings,
@@ -344,7 +344,7 @@ async fn check_servers(
 
 /// Returns an account that the current call has changed.
 pub(crate) async fn written(
-    service: &Service,
+    service: &Channels,
     account: &str,
 ) -> Result<v1::GetChannelResponse, Refusal> {
     let request = v1::GetChannelRequest { account: account.to_owned() };
@@ -352,7 +352,7 @@ pub(crate) async fn written(
 }
 
 async fn set(
-    service: &Service,
+    service: &Channels,
     request: &v1::SetChannelRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetChannelResponse, Refusal> {
@@ -380,7 +380,10 @@ async fn set(
     Ok(v1::SetChannelResponse { channel, settings, secret_options_set, webhook_urls, revision })
 }
 
-fn spec_of(service: &Service, settings: &ChannelSettings) -> Result<&'static AdapterSpec, Refusal> {
+fn spec_of(
+    service: &Channels,
+    settings: &ChannelSettings,
+) -> Result<&'static AdapterSpec, Refusal> {
     let factory = service.factories.get(settings.adapter.as_str()).ok_or_else(|| {
         let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
         field_invalid("adapter", format!("must be one of: {names}"))
@@ -391,7 +394,7 @@ fn spec_of(service: &Service, settings: &ChannelSettings) -> Result<&'static Ada
 /// Validates new options, and gives an account its new settings. Returns the account, which the
 /// caller must store, and the writes for its secrets.
 pub(crate) async fn change(
-    service: &Service,
+    service: &Channels,
     call: &ForwardCall,
     name: &str,
     mut account: Account,
@@ -445,7 +448,7 @@ pub(crate) async fn change(
 
 /// Returns an account that the caller may change.
 async fn changeable(
-    service: &Service,
+    service: &Channels,
     name: &str,
     call: &ForwardCall,
 ) -> Result<Stored<Account>, Refusal> {
@@ -455,7 +458,7 @@ async fn changeable(
 }
 
 async fn delete(
-    service: &Service,
+    service: &Channels,
     request: &v1::DeleteChannelRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteChannelResponse, Refusal> {
@@ -506,7 +509,7 @@ async fn delete(
 }
 
 async fn set_enabled(
-    service: &Service,
+    service: &Channels,
     request: &v1::SetChannelEnabledRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetChannelEnabledResponse, Refusal> {

@@ -13,7 +13,7 @@ use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::accounts::settings::NEUTRAL_OPTIONS;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::Account;
 use crate::v1::{ChannelSettings, SetStaffMailboxRequest, SetStaffMailboxResponse};
 
@@ -49,7 +49,7 @@ impl Account {
     }
 }
 
-impl Service {
+impl Channels {
     async fn accounts(&self) -> Result<Vec<Stored<Account>>, Refusal> {
         self.context.store.scan_all(CONTROL_GROUP, Scan::prefix(Account::KIND, Order::Id, "")).await
     }

@@ -20,7 +20,7 @@ use crate::inbound::webhook::state::summarize;
 use crate::outbound::hold::REFUSED;
 use crate::outbound::pacing::THROTTLED;
 use crate::outbound::rules::RETRY;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, PollCheckpoint, PollCursor};
 
@@ -31,7 +31,7 @@ const SIGN_IN_RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
 const FAILURES_UNTIL_BLOCKED: u32 = 5;
 
 /// Runs each account's loops, and restarts them when its settings change.
-pub(crate) async fn supervise(service: Arc<Service>) {
+pub(crate) async fn supervise(service: Arc<Channels>) {
     let mut running = BTreeMap::new();
     let mut known_sites = BTreeSet::new();
     loop {
@@ -58,7 +58,7 @@ pub(crate) async fn supervise(service: Arc<Service>) {
     }
 }
 
-async fn run_account(service: Arc<Service>, account: Stored<Account>) {
+async fn run_account(service: Arc<Channels>, account: Stored<Account>) {
     // A poll would take messages away from the cluster that a restored one was copied from.
     while service.context.store.is_outbound_paused() {
         sleep(SUPERVISE_INTERVAL).await;
@@ -86,7 +86,7 @@ async fn run_account(service: Arc<Service>, account: Stored<Account>) {
     );
 }
 
-impl Service {
+impl Channels {
     fn export_gauges(&self, account: &Account) {
         let name = account.name.as_str();
         let metrics = &self.metrics;

@@ -28,7 +28,7 @@ pub(crate) fn is_automatic(template: &MessageTemplate) -> bool {
 
 /// Fills a template for which [`is_automatic`] is true. `customer_name` may be empty.
 pub(crate) fn greet(template: &MessageTemplate, customer_name: &str) -> Template {
-    let first_name = kit::first_name(customer_name);
+    let first_name = customers::first_name(customer_name);
     let value = if first_name.is_empty() { NO_NAME } else { first_name.as_str() };
     let mut template = unfilled(template);
     for key in template.keys() {

@@ -1,11 +1,12 @@
 //! Tests for health, both levels of failover, failback and resume links.
 
-use kit::{Delivery, Entity as _, HOUR_MS, OutboxMessage, Transaction, UnverifiedAccess};
+use kit::{Entity as _, HOUR_MS, Transaction};
 use proto_api::v1::{ErrorReason, Principal, Role};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, forged, mail, wait, written};
 use crate::model::WEEK_MS;
 use crate::v1::*;
+use crate::{Delivery, OutboxMessage, UnverifiedAccess};
 
 const ADDRESS: &str = "ann@example.com";
 
@@ -81,7 +82,7 @@ async fn unlinked_identity_neither_receives_replies_nor_joins_the_conversation()
     wait(20).await;
     assert_eq!(account_of(&node, "T1-1").await, MAIL);
 
-    node.world.people.lock().clear();
+    node.unlink_all();
     node.reply("T1-1", "secret").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["secret"]);
@@ -199,8 +200,7 @@ async fn canceled_reply_ends_the_earlier_resume_links() {
     let not_before_ms = node.context.now_ms() + HOUR_MS;
     node.enqueue(OutboxMessage { not_before_ms, ..node.draft("T1-1", "wrong") }).await;
     let mut writes = Transaction::default();
-    let channels = node.context.links.channels.get().unwrap();
-    channels.cancel(&mut writes, 1, "T1-1", 1).await.unwrap();
+    node.service.cancel(&mut writes, 1, "T1-1", 1).await.unwrap();
     node.context.store.commit(1, writes).await.unwrap().unwrap();
     let refused = node.call(redeeming(&node, &earlier)).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::Unauthenticated);
@@ -246,7 +246,8 @@ async fn resume_link_that_a_mail_quotes_is_hidden_from_staff() {
 #[tokio::test(start_paused = true)]
 async fn email_ticket_never_continues_in_the_widget() {
     let node = linked().await;
-    node.world.people.lock()[0].push(crate::model::identity(WEB, "user-1"));
+    let identities = [(CHAT, "ann"), (MAIL, ADDRESS), (WEB, "user-1")];
+    node.link_all(&identities.map(|(account, address)| crate::model::identity(account, address)));
     node.world.close("c1-1");
     node.configure(CHAT, |settings| settings.reply_quota = 100).await;
     node.configure(MAIL, |settings| settings.fallback_accounts = vec![WEB.into(), CHAT.into()])
@@ -321,7 +322,7 @@ async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
     node.receive(MAIL, answer("one more thing")).await;
     assert_eq!(node.world.summary("c1-2").customer, "ann");
     node.world.close("c1-2");
-    node.world.people.lock().clear();
+    node.unlink_all();
     wait(1).await;
     node.receive(MAIL, answer("I am someone else")).await;
     assert_eq!(node.world.summary("c2-3").customer, ADDRESS);

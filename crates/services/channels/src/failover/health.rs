@@ -18,7 +18,7 @@ use types::ids::SiteId;
 use crate::accounts::problems::from_public;
 use crate::failover::breaker::{self, Breaker, PROBE_TIMEOUT_MAX, RETRY_INTERVAL, SendFailures};
 use crate::failover::relay::internal;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, Health, SiteState};
 use crate::v1::{ChannelHealth, ProviderProblem};
@@ -178,7 +178,7 @@ pub(crate) struct Site {
     pub(crate) state: SiteState,
 }
 
-impl Service {
+impl Channels {
     /// Returns one node of each reachable site within an account's residency, sorted by site.
     pub(crate) fn probers(&self, account: &str) -> Vec<ClusterNode> {
         let Ok(config) = self.context.channel_account(account) else {

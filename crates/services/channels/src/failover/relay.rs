@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_adapter::{Accepted, Cause, OutboundMessage, ProviderError, Retry};
+use files::MAIL_BYTES_MAX;
 use kit::{Address, ClusterNode, PeerHandler, Span};
 use ports::requests::errors::{message_malformed, refusal};
 use prost::Message as _;
@@ -18,7 +19,7 @@ use crate::inbound::trail::failure_name;
 use crate::model::hash;
 use crate::outbound::pacing::TURN_WAIT;
 use crate::outbound::provider_send::SHUTTING_DOWN;
-use crate::service::{Connection, Service};
+use crate::service::{Channels, Connection};
 use crate::stored::peer_request::Action;
 use crate::stored::peer_response::Outcome;
 use crate::stored::{Acceptance, Download, Outgoing, PeerRequest, PeerResponse, Queued};
@@ -35,8 +36,6 @@ const MAIL_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time that a relayed call gets for its work in the cluster.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The largest mail that `Files::put_mail` stores.
-const MAIL_BYTES_MAX: usize = kit::MAIL_BYTES_MAX;
 const _: () = assert!(channel_mail::DOWNLOAD_BYTES_MAX <= MAIL_BYTES_MAX);
 
 /// A call of an adapter.
@@ -90,7 +89,7 @@ pub(crate) fn concerns_only_polling(error: &ProviderError) -> bool {
     error.is_final() || matches!(error.cause, Cause::Quota | Cause::PollConflict)
 }
 
-impl Service {
+impl Channels {
     /// Sends a verification code or a test message through the node that has the account's budget.
     /// If that node is shutting down, the next site sends it, provided that there is one.
     pub(crate) async fn send_to_provider(
@@ -375,7 +374,7 @@ impl Service {
         connection: &Connection,
         file: Download,
     ) -> Result<Vec<u8>, ProviderError> {
-        let store = self.context.links.files.get().map_err(from_refusal)?;
+        let store = &self.files;
         let bytes_max = if file.is_mail {
             MAIL_BYTES_MAX
         } else {
@@ -390,7 +389,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl PeerHandler for Service {
+impl PeerHandler for Channels {
     async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
         let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
         let action = request.action.ok_or_else(message_malformed)?;

@@ -3,22 +3,24 @@
 //! Invariant: an alias commits before the route that needs it, so a customer's answer always finds
 //! the ticket. On a messenger, an identity that has its own open conversation never gets an alias.
 
+use customers::CustomerProfile;
 use kit::wording::locales;
-use kit::{Address, ChannelChange, CustomerProfile, OutboxMessage, Stored, Thread, Transaction};
+use kit::{Address, Stored, Transaction};
 use proto_api::v1::Refusal;
 
 use crate::failover::health::event;
 use crate::model::{WEEK_MS, hash, identity_id, queued_id};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Alias, Health, Purpose, Queued, Routing};
 use crate::tokens::{RESUME_TTL_MS, Resume};
 use crate::v1::{Route, RouteChange, RouteChangeCause};
+use crate::{ChannelChange, OutboxMessage, Thread};
 
 /// How long a channel must be up before tickets return to it.
 const HOLD_DOWN_MS: u64 = 10_000;
 const ALIASES_MAX: usize = 16;
 
-impl Service {
+impl Channels {
     /// Returns the routing of a ticket whose route has never changed.
     pub(crate) fn first_routing(&self, thread: &Thread) -> Routing {
         Routing {
@@ -43,7 +45,7 @@ impl Service {
     /// Returns the ticket that an identity's alias names, unless that is resolved and has not used
     /// the identity for a week.
     pub(crate) async fn aliased_thread(&self, alias: &Alias) -> Result<Option<Thread>, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         let thread = tickets.thread(&alias.ticket_id).await?;
         let is_recent = self.context.now_ms() < alias.wall_ms + WEEK_MS;
         Ok(thread.filter(|thread| thread.is_active || is_recent))
@@ -59,8 +61,7 @@ impl Service {
 
     /// Returns a customer's profile, which is empty if there is none.
     pub(crate) async fn profile(&self, identity: &Address) -> Result<CustomerProfile, Refusal> {
-        let customers = self.context.links.customers.get()?;
-        Ok(customers.find(identity).await?.unwrap_or_default())
+        Ok(self.customers.find(identity).await?.unwrap_or_default())
     }
 
     /// Returns the routes to an owner and to its verified identities within the same residency.
@@ -95,7 +96,7 @@ impl Service {
 
     /// Returns true if an identity is in an open conversation of another ticket.
     async fn is_busy(&self, identity: &Address, ticket_id: &str) -> Result<bool, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         let (own, moved) =
             futures::try_join!(tickets.latest_thread(identity), self.moved_thread(identity))?;
         let mut threads = own.into_iter().chain(moved);
@@ -226,7 +227,7 @@ impl Service {
             is_ticket: true,
             customer: routing.owner(),
             recipient: Some(recipient),
-            purpose: kit::Purpose::Announcement,
+            purpose: crate::Purpose::Announcement,
             text: Vec::from_iter(lines.into_iter().flatten()).join("\n"),
             give_up_ms: now_ms + RESUME_TTL_MS,
             credential,
@@ -237,7 +238,7 @@ impl Service {
 
     /// Adds the changes of a route to the ticket's timeline. This is idempotent.
     pub(crate) async fn report_changes(&self, routing: &Routing) -> Result<(), Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         for (version, change) in routing.changes_after(routing.reported_version) {
             let from = change.from.clone().unwrap_or_else(|| self.route_to(&routing.owner()));
             let to = change.to.clone().unwrap_or_default();

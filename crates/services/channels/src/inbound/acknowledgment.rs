@@ -4,16 +4,31 @@
 //! forged, so the answer must not carry a stranger's text to someone else.
 
 use kit::wording::locales;
-use kit::{HOUR_MS, NewRequest, queue_hours};
+use kit::{HOUR_MS, queue_hours};
 use opening_hours::{Hours, OpeningState};
 
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, Incoming};
 use crate::v1::{self, Acknowledgment};
 
+/// A request that has just arrived by mail.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NewRequest<'a> {
+    /// The mailbox's channel account.
+    pub account: &'a str,
+    /// The number under which the customer knows the request.
+    pub number: &'a str,
+    /// The name that the sender gave. May be empty.
+    pub customer_name: &'a str,
+    /// The customer's language tag. May be empty.
+    pub language: &'a str,
+    /// The queue in which the request waits.
+    pub queue: &'a str,
+}
+
 /// Returns the first name in a display name, if it is a single word.
 fn first_name(name: &str) -> Option<String> {
-    Some(kit::first_name(name)).filter(|first| !first.is_empty() && !first.contains(' '))
+    Some(customers::first_name(name)).filter(|first| !first.is_empty() && !first.contains(' '))
 }
 
 /// Writes a date such as `January 4`. Months start at 1.
@@ -84,13 +99,13 @@ pub(crate) fn write(
     text.trim().to_owned()
 }
 
-impl Service {
+impl Channels {
     fn hours_of(&self, queue: &str) -> Option<Hours> {
         let config = self.context.cluster.routing_config()?;
         queue_hours(&config, queue)
     }
 
-    /// See [`kit::Channels::acknowledgment`].
+    /// See [`crate::Channels::acknowledgment`].
     pub(crate) fn acknowledge(&self, request: &NewRequest<'_>) -> Option<String> {
         let settings = self.settings(request.account);
         let acknowledgment = settings.acknowledgment.as_ref()?;

@@ -2,10 +2,7 @@
 //! show.
 
 use channel_adapter::{InboundMail, InboundMessage};
-use kit::{
-    Address, EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageFile, MessageRelation,
-    SenderRisk, truncate,
-};
+use kit::{Address, truncate};
 use ports::requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use ports::requests::validate;
 use proto_api::v1::Attachment;
@@ -13,6 +10,9 @@ use proto_api::v1::Attachment;
 use crate::model::{hash, identity};
 use crate::stored::{
     FileReference, Incoming, IncomingMail, Mailbox, RelationKind, SenderProof, SenderRole,
+};
+use crate::{
+    EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageFile, MessageRelation, SenderRisk,
 };
 
 /// The most text of a message. With the remarks and a heading, it fits in a transcript item.

@@ -56,6 +56,9 @@ async fn file_that_is_missing_once_arrives_with_its_message() {
 async fn download_beyond_the_senders_daily_budget_follows_later() {
     let node = Fixture::start().await;
     let content = FileContent::Remote("m1".to_owned());
+    let mut bytes = b"\0\0\0\x18ftypmp42".to_vec();
+    bytes.resize(24 << 20, 0);
+    node.world.provider(CHAT, |provider| provider.download = bytes.into());
     let video = InboundFile { name: "a.mp4".to_owned(), content, content_id: String::new() };
     let message = InboundMessage { files: vec![video; 11], ..written("eve", "look") };
     node.post(CHAT, "signed", vec![Event::Message(message)]).await;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_adapter::{Cause, FileContent, InboundFile, InboundMessage, ProviderError, Retry};
-use kit::{Address, RetryPolicy, SmallFile, truncate};
+use files::SmallFile;
+use kit::{Address, RetryPolicy, truncate};
 use ports::requests::errors::{is_leader_unavailable, is_transient, refusal};
 use ports::requests::limits::SHORT_BYTES_MAX;
 use prost::Message as _;
@@ -20,7 +21,7 @@ use crate::inbound::compose::KEPT_BYTES_MAX;
 use crate::inbound::held::asked_delay;
 use crate::inbound::screening::budget_key;
 use crate::inbound::screening::suspended_room::no_room;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, FileReference, Incoming};
 
@@ -117,7 +118,7 @@ fn bodies(message: &InboundMessage) -> [Bytes; 3] {
     [original, html, text]
 }
 
-impl Service {
+impl Channels {
     /// Stores a message's files for its owner, and adds them or a remark about each to `incoming`.
     pub(crate) async fn store_files(
         &self,
@@ -135,7 +136,7 @@ impl Service {
         incoming: &mut Incoming,
         message: &InboundMessage,
     ) -> Option<Vec<SmallFile>> {
-        let files = self.context.links.files.get().ok()?;
+        let files = &self.files;
         let [original, html, _] = bodies(message);
         let original = files.small_mail(ORIGINAL_NAME, &original)?;
         let html = if html.is_empty() { None } else { Some(files.small_mail(HTML_NAME, &html)?) };
@@ -292,10 +293,9 @@ impl Service {
         if bytes.is_empty() {
             return Ok(None);
         }
-        let files = self.context.links.files.get()?;
         let mut failures = 0;
         let stored = loop {
-            let stored = files.put_inbound(owner, name, bytes.clone(), true).await;
+            let stored = self.files.put_inbound(owner, name, bytes.clone(), true).await;
             failures += 1;
             match stored {
                 Err(refused) if is_leader_unavailable(&refused) => return Err(refused),
@@ -355,7 +355,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<Attachment, FileFailure> {
         let owner = incoming.owner();
-        let store = self.context.links.files.get()?;
+        let store = &self.files;
         if !is_mail && store.size_bytes_max() == 0 {
             return Err(FileFailure::Refused("attachments are disabled".to_owned()));
         }
@@ -418,7 +418,7 @@ impl Service {
             all.extend(mail.original.clone());
         }
         for file in all {
-            let files = self.context.links.files.get()?;
+            let files = &self.files;
             let bytes = match files.get(&first_owner, &file.id).await {
                 Ok((_, bytes)) => bytes,
                 // The file has expired, as it would have in the ticket.

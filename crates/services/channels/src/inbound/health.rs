@@ -16,7 +16,7 @@ use crate::accounts::settings;
 use crate::inbound::held::{used_bytes, waiting_key};
 use crate::inbound::screening::suspended_room;
 use crate::model::pending_key;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, Held, InboundBacklog, OutboxTask, WebhookLog};
 use crate::v1::{ChannelHealth, WebhookState};
 
@@ -47,7 +47,7 @@ impl Waiting {
     }
 }
 
-impl Service {
+impl Channels {
     pub(crate) fn led_cells(&self) -> Vec<(u32, Snapshot)> {
         let mut led = self.context.store.led_groups();
         led.retain(|(group, _)| *group != CONTROL_GROUP);
@@ -166,7 +166,7 @@ impl Service {
     }
 }
 
-impl Service {
+impl Channels {
     /// Describes each account that is down or that refuses its provider's webhook calls. Only the
     /// control group's leader does, because every node has the same records.
     fn outages(&self) -> Vec<String> {
@@ -197,7 +197,7 @@ impl Service {
     }
 }
 
-impl ProblemSource for Service {
+impl ProblemSource for Channels {
     fn is_service(&self) -> bool {
         true
     }

@@ -27,7 +27,7 @@ use crate::inbound::is_undeliverable;
 use crate::inbound::trail::{Fate, InboundLine};
 use crate::model::{WEEK_MS, hash, identity_id};
 use crate::outbound::rules::{RETRY, millis};
-use crate::service::{LEADER_WAIT, Service};
+use crate::service::{Channels, LEADER_WAIT};
 use crate::stored::{Download, FileReference, Held, HeldChunk, Incoming};
 
 const CHUNK_BYTES: usize = 192 * 1024;
@@ -132,7 +132,7 @@ pub(crate) fn used_bytes(records: &Snapshot) -> u64 {
     records.0.usage_of(Held::KIND).bytes + records.0.usage_of(HeldChunk::KIND).bytes
 }
 
-impl Service {
+impl Channels {
     /// Returns the bytes that held messages may use: one step of the headroom above a cell's quota.
     pub(crate) fn held_quota_bytes(&self, cell: u32) -> u64 {
         headroom_step_bytes(self.context.store.quota_bytes(cell))
@@ -401,7 +401,7 @@ impl Service {
     }
 }
 
-pub(crate) struct HeldJob(pub(crate) Arc<Service>);
+pub(crate) struct HeldJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for HeldJob {
@@ -461,7 +461,7 @@ impl Job for HeldJob {
 }
 
 /// Deletes the pieces of a file whose `Held` was never stored, for example after a failover.
-pub(crate) struct ChunkJob(pub(crate) Arc<Service>);
+pub(crate) struct ChunkJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for ChunkJob {

@@ -5,7 +5,7 @@ use kit::{DataSubject, Headroom, testing};
 use ports::requests::errors::{RefusalExt as _, refusal};
 use proto_api::v1::ErrorReason;
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, mail, wait, written};
+use crate::fixture_test::{CHAT, Fixture, MAIL, image, mail, wait, written};
 use crate::model::identity;
 use crate::v1::{ChannelHealth, GetChannelRequest, TestChannelRequest};
 
@@ -78,7 +78,7 @@ async fn former_leader_does_not_report_held_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn file_without_space_delays_no_message_and_follows_later() {
-    let inline = || FileContent::Inline(vec![7; 300_000].into());
+    let inline = || FileContent::Inline(image(&vec![7; 300_000]));
     // The held messages have room for the file, but not ample room.
     let mut config = platform::config::Config::default();
     config.records.cell_quota_mib = 4;
@@ -140,7 +140,7 @@ async fn held_message_is_exported_and_erased_with_its_sender() {
     let node = Fixture::start().await;
     fill_queue(&node);
     node.write(MAIL, "ann", "secret").await;
-    let data = node.context.links.personal_data.lock()[0].upgrade();
+    let data = node.context.extensions.personal_data.lock()[0].upgrade();
     let data = data.unwrap();
     let subject = DataSubject { identity: identity(MAIL, "ann"), conversation_ids: Vec::new() };
     assert_eq!(data.export(&subject).await.unwrap()[0].1["text"], "secret");
@@ -156,7 +156,8 @@ async fn held_mail_keeps_its_envelope_and_its_late_original_follows_in_its_threa
     fill_queue(&node);
     *node.world.file_refusal.lock() = Some(refusal(ErrorReason::NodeUnreachable, "no space"));
     let mut message = mail("ann", "Parcel", "where is it?");
-    message.mail.as_mut().unwrap().original = "original".into();
+    // A smaller one would be stored with its message.
+    message.mail.as_mut().unwrap().original = "original".repeat(5_000).into();
     node.receive(MAIL, message).await;
     wait(5).await;
     *node.world.queue_refusal.lock() = None;

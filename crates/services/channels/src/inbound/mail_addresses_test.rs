@@ -1,10 +1,11 @@
 //! Tests of mail to several of our addresses, and of mail whose sender or thread is unclear.
 
 use channel_adapter::{Event, InboundMail, InboundMessage, Mailbox, SenderCheck};
-use kit::{DAY_MS, Delivery, HOUR_MS};
+use kit::{DAY_MS, HOUR_MS};
 use ports::requests::errors::refusal;
 use proto_api::v1::ErrorReason;
 
+use crate::Delivery;
 use crate::fixture_test::{Fixture, MAIL, SALES, forged, mail, wait};
 
 const ANN: &str = "ann@example.com";

@@ -7,15 +7,15 @@
 
 use channel_adapter::{FileContent, InboundMail, InboundMessage, SenderCheck};
 use futures::future::join_all;
-use kit::mail_fields::is_own;
 use kit::{Transaction, hex, queue_config};
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Refusal};
 use ring::digest;
 use tokio::time::timeout;
 
+use crate::mail_fields::is_own;
 use crate::model::{hash, identity};
-use crate::service::{LEADER_WAIT, Service};
+use crate::service::{Channels, LEADER_WAIT};
 use crate::stored::{DedupMarker, Incoming, IncomingMail, MailClaim};
 
 /// How long a claim holds back the other copies while its own is not delivered.
@@ -48,7 +48,7 @@ fn content_id(message: &InboundMessage, mail: &InboundMail) -> String {
     hash(&Vec::from_iter(values.iter().map(String::as_str)))
 }
 
-impl Service {
+impl Channels {
     /// Returns an account's queue if that is private.
     fn private_queue(&self, account: &str) -> Option<String> {
         let config = self.context.cluster.routing_config()?;

@@ -5,12 +5,13 @@ use std::time::Duration;
 use channel_adapter::{
     Event, FileContent, InboundFile, InboundMessage, Mailbox, SenderCheck, Suspended,
 };
-use kit::{DAY_MS, DataSubject, SenderRisk};
+use kit::{DAY_MS, DataSubject};
 use ports::requests::access::visibility::UNPROVEN_PREFIX;
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 
-use crate::fixture_test::{Fixture, MAIL, SALES, mail, wait};
+use crate::SenderRisk;
+use crate::fixture_test::{Fixture, MAIL, SALES, image, mail, wait};
 use crate::model::identity;
 use crate::v1::*;
 
@@ -136,7 +137,7 @@ async fn unproven_mail_arrives_but_links_nothing_and_joins_no_thread_by_its_subj
     assert!(!is_last_a_request(&node));
     node.receive(SALES, unproven(mail(ANN, "Offer", "hello"))).await;
     wait(1).await;
-    assert!(node.world.people.lock().is_empty());
+    assert!(node.people().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -272,9 +273,9 @@ async fn users_of_a_listed_form_are_customers_who_are_marked_and_never_linked() 
     assert_eq!(last_risk(&node), Some(SenderRisk::ContactForm));
 
     node.receive(SALES, mail(ANN, "Offer", "three")).await;
-    assert!(node.world.people.lock().is_empty());
+    assert!(node.people().is_empty());
     node.receive(MAIL, mail(ANN, "Parcel", "four")).await;
-    assert_eq!(node.world.people.lock()[0], [identity(SALES, ANN), identity(MAIL, ANN)]);
+    assert_eq!(node.people()[0], [identity(SALES, ANN), identity(MAIL, ANN)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -322,8 +323,9 @@ async fn possibly_automatic_mail_waits_for_a_person_unless_a_form_has_sent_it() 
 #[tokio::test(start_paused = true)]
 async fn one_senders_threads_are_stored_concurrently_with_their_bodies() {
     let node = Fixture::start().await;
+    *node.world.file_time.lock() = Duration::from_secs(1);
     let slow = |number: usize| {
-        let content = FileContent::Inline("image".into());
+        let content = FileContent::Inline(image(&number.to_le_bytes()));
         let mut message = mail("noreply@example.com", "Form", &number.to_string());
         message.files.push(InboundFile {
             name: "slow.png".into(),
@@ -341,9 +343,9 @@ async fn one_senders_threads_are_stored_concurrently_with_their_bodies() {
     let envelope = node.last_envelope();
     assert_eq!(envelope.files[0].content_id, "a");
     let stored = envelope.mail.unwrap();
-    let files = node.world.mail_files.lock();
-    assert_eq!(files[&stored.html.unwrap().id], "<table></table>");
-    assert_eq!(files[&stored.original.unwrap().id], "original");
+    let owner = identity(MAIL, "noreply@example.com");
+    assert_eq!(node.file(&owner, &stored.html.unwrap().id).await, "<table></table>");
+    assert_eq!(node.file(&owner, &stored.original.unwrap().id).await, "original");
 }
 
 #[tokio::test(start_paused = true)]
@@ -438,7 +440,7 @@ async fn suspended_mail_of_a_form_is_erased_with_its_user() {
     let data = Suspended { size_bytes: raw.len() as u64, raw: raw.into(), ..forged("") };
     node.deliver(MAIL, Event::Suspended(data)).await;
     assert_eq!(suspended(&node, false).await[0].sender, ANN);
-    let service = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let service = node.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: identity(MAIL, ANN), ..Default::default() };
     service.erase(&subject).await.unwrap();
     assert!(suspended(&node, false).await.is_empty());
@@ -515,8 +517,8 @@ async fn mail_without_a_usable_sender_is_kept_and_blocks_nothing() {
 async fn answer_to_a_mail_to_staff_becomes_no_request() {
     let node = Fixture::start().await;
     let colleague = "sam@acme.example";
-    node.enqueue(kit::OutboxMessage {
-        thread: format!("{}1", kit::STAFF_THREAD_PREFIX),
+    node.enqueue(crate::OutboxMessage {
+        thread: format!("{}1", crate::STAFF_THREAD_PREFIX),
         sequence: 1,
         recipient: Some(identity(MAIL, colleague)),
         customer: identity(MAIL, colleague),

@@ -12,11 +12,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use channel_adapter::{FileContent, InboundMessage, ProviderError, Secrets};
-use kit::{VERIFICATION_CODE_PREFIX, token};
+use customers::VERIFICATION_CODE_PREFIX;
+use kit::token;
 use ports::requests::link_tokens;
 use regex::bytes::Regex;
 
-use crate::service::Service;
+use crate::service::Channels;
 
 /// The line break that quoted-printable encoding can insert between any two characters.
 const SOFT_BREAK: &str = r"(?:=\r?\n)?";
@@ -141,7 +142,7 @@ fn mask_message(mut message: InboundMessage) -> InboundMessage {
     message
 }
 
-impl Service {
+impl Channels {
     /// Returns a message as staff may see it. It keeps the tokens that find its ticket.
     pub(crate) async fn masked(&self, message: &InboundMessage) -> InboundMessage {
         let message = message.clone();

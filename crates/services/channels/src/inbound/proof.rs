@@ -7,12 +7,11 @@
 //! Staff can cause such a mail by writing to the address.
 
 use channel_adapter::{InboundMessage, SenderCheck};
-use kit::{SenderRisk, Thread};
 use ports::requests::access::visibility::UNPROVEN_PREFIX;
 
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, Incoming, SenderProof, SenderRole};
-use crate::tokens;
+use crate::{SenderRisk, Thread, tokens};
 
 impl Incoming {
     /// Returns true for a mail that anyone may have written. It links no identities, finds no thread
@@ -51,7 +50,7 @@ impl Incoming {
     }
 }
 
-impl Service {
+impl Channels {
     /// Returns the proof with which a message arrives. It is stored, because the message can be held or
     /// suspended until after an admin has replaced secrets that an API key knew. A key that has chosen
     /// a mailbox's servers can write any header, and read every reply token.

@@ -7,7 +7,7 @@
 use kit::{Entity as _, Era, MINUTE_MS, Order, Scan, Transaction};
 use proto_api::v1::Refusal;
 
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, DedupMarker, Incoming, PollCheckpoint};
 
 const PERIOD_MS: u64 = 10 * MINUTE_MS;
@@ -28,7 +28,7 @@ pub(crate) fn period_of(wall_ms: u64) -> u64 {
     wall_ms / PERIOD_MS
 }
 
-impl Service {
+impl Channels {
     /// Returns an account's cursor from before the restored cells differ, if it has moved since.
     pub(crate) async fn cursor_before_restore(
         &self,

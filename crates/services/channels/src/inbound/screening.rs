@@ -22,7 +22,7 @@ use crate::accounts::settings::is_listed;
 use crate::inbound::screening::budget::{Charge, Exceeded};
 use crate::inbound::trail::Fate;
 use crate::model::{hash, identity};
-use crate::service::{LEADER_WAIT, Service};
+use crate::service::{Channels, LEADER_WAIT};
 use crate::stored::{DedupMarker, Incoming};
 use crate::v1::SuspensionCause;
 
@@ -60,7 +60,7 @@ fn screened_id(incoming: &Incoming) -> String {
     hash(&[&incoming.id, "screened"])
 }
 
-impl Service {
+impl Channels {
     /// Returns true if an earlier delivery of a message was screened out. The local replica decides
     /// if there is one, so that the check costs no round trip. A failure counts as false.
     pub(crate) async fn was_screened_out(&self, incoming: &Incoming) -> bool {
@@ -88,7 +88,7 @@ impl Service {
     fn block_of(&self, incoming: &Incoming, message: &InboundMessage) -> Option<ScreeningReason> {
         let account = &incoming.account;
         let author = incoming.identity();
-        if kit::Channels::always_allows(self, &author) {
+        if self.always_allows(&author) {
             return None;
         }
         let mut addresses = vec![author];
@@ -96,7 +96,7 @@ impl Service {
             addresses.push(identity(account, &message.sender));
             addresses.push(identity(account, &message.sender_alias));
         }
-        let spellings = addresses.iter().flat_map(|address| self.context.spellings(address));
+        let spellings = addresses.iter().flat_map(|address| self.customers.spellings(address));
         let spellings = Vec::from_iter(spellings);
         let mut matches = spellings.iter().flat_map(matches_of);
         let reason = match matches.find(|blocked| self.context.is_blocked(*blocked))? {

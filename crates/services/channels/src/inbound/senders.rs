@@ -11,17 +11,18 @@ use std::time::Duration;
 use channel_adapter::{Consent, InboundMessage, Mailbox};
 use futures::future::join_all;
 use kit::recovery::endings::Ending;
-use kit::{Address, Job, Next, Stored, Thread, Transaction};
+use kit::{Address, Job, Next, Stored, Transaction};
 use ports::requests::errors::is_transient;
 use ports::requests::validate;
 use proto_api::v1::Refusal;
 use tokio::time::timeout;
 
+use crate::Thread;
 use crate::accounts::settings::is_listed;
 use crate::failover::SKEW_MS;
 use crate::model::{RETENTION_MS, identity, identity_id};
 use crate::outbound::rules;
-use crate::service::{LEADER_WAIT, Service};
+use crate::service::{Channels, LEADER_WAIT};
 use crate::stored::{Contact, Incoming, OptOut, Synonym};
 
 /// How long the result of a send waits for the record of its recipient's alias.
@@ -37,7 +38,7 @@ pub(crate) fn form_user<'a>(
     (names_user && is_listed(form_senders, &message.sender)).then_some(reply_to)
 }
 
-impl Service {
+impl Channels {
     /// Returns a message as one of its customer's.
     ///
     /// # Errors
@@ -50,7 +51,7 @@ impl Service {
         let form_senders = self.settings(account).form_senders;
         let user = form_user(message, &form_senders);
         let address = user.map_or(&message.sender, |user| &user.address);
-        let mut sender = self.context.respelled(account, address);
+        let mut sender = self.customers.respelled(account, address);
         validate::customer_id(&sender.customer)?;
         if message.mail.is_none() {
             let customer = self.customer_of(sender.clone(), &message.sender_alias).await?;
@@ -98,7 +99,7 @@ impl Service {
     /// Returns the address under which a messenger's sender first became a customer, and remembers
     /// that their other addresses stand for it.
     async fn customer_of(&self, sender: Address, alias: &str) -> Result<Address, Refusal> {
-        let other = self.context.respelled(&sender.account, alias);
+        let other = self.customers.respelled(&sender.account, alias);
         if other == sender || validate::customer_id(&other.customer).is_err() {
             let Some(known) = self.synonym(&sender).await? else {
                 return Ok(sender);
@@ -124,7 +125,7 @@ impl Service {
     /// Returns `customer`, unless only another of the sender's addresses has an active ticket. That is
     /// one from before the address got its form or its synonym, and its identity cannot change.
     async fn with_active_ticket(&self, customer: Address, sender: &Address) -> Address {
-        let mut others = self.context.spellings(sender);
+        let mut others = self.customers.spellings(sender);
         others.retain(|other| *other != customer);
         let lookups = Vec::from_iter(others.iter().map(|other| self.has_active_ticket(other)));
         match join_all(lookups).await.into_iter().position(|is_active| is_active) {
@@ -135,7 +136,7 @@ impl Service {
 
     /// Returns false after a failure, because a second ticket is better than a delayed message.
     async fn has_active_ticket(&self, address: &Address) -> bool {
-        let latest = async { self.context.links.tickets.get()?.latest_thread(address).await };
+        let latest = async { self.tickets.get()?.latest_thread(address).await };
         matches!(timeout(LEADER_WAIT, latest).await, Ok(Ok(Some(thread))) if thread.is_active)
     }
 
@@ -159,7 +160,7 @@ impl Service {
                 && self.authenticates_senders(&alias.account)
                 && self.is_known(&alias).await
             {
-                self.context.links.customers.get()?.link(&[alias, customer]).await?;
+                self.customers.link(&[alias, customer]).await?;
             }
             Ok(())
         };
@@ -284,12 +285,12 @@ impl Service {
             return Ok(());
         }
         identities.push(identity(&contact.account, &contact.address));
-        self.context.links.customers.get()?.link_mailboxes(&identities).await
+        self.customers.link_mailboxes(&identities).await
     }
 }
 
 /// Links a mail's sender after the mail is stored, so that a burst of mail does not wait for that.
-pub(crate) struct LinkJob(pub(crate) Arc<Service>);
+pub(crate) struct LinkJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for LinkJob {

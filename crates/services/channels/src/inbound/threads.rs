@@ -10,18 +10,18 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use kit::mail_fields::{bare_subject, is_own};
-use kit::{Address, Channels as _, EarlierMessage, Thread};
+use kit::Address;
 use ports::requests::errors::read_timed_out;
 use ports::requests::normalize;
 use proto_api::v1::{ConversationSummary, Refusal};
 use tokio::time::timeout;
 
 use crate::inbound::compose::message_id;
+use crate::mail_fields::{bare_subject, is_own};
 use crate::model::{hash, identity};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Incoming, IncomingMail, MailThread, Queued, SenderRole, Sent};
-use crate::tokens;
+use crate::{EarlierMessage, Thread, tokens};
 
 /// How long a messenger's message waits for a lookup that it can do without.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,7 +96,7 @@ pub(crate) fn mail_threads(
     ids.into_iter().map(|id| MailThread { id, thread_key: key.clone(), wall_ms }).collect()
 }
 
-impl Service {
+impl Channels {
     /// Returns the ticket that a message joins, and notes it in the message. A message that has been
     /// placed before keeps its ticket. Afterward, the message's files belong to the right customer.
     pub(crate) async fn place(&self, incoming: &mut Incoming) -> Result<Option<Thread>, Refusal> {
@@ -127,7 +127,7 @@ impl Service {
     }
 
     async fn find_thread(&self, incoming: &Incoming) -> Result<Found, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         if !incoming.ticket_id.is_empty()
             && let Some(thread) = tickets.thread(&incoming.ticket_id).await?
         {
@@ -182,7 +182,7 @@ impl Service {
         mail: &IncomingMail,
     ) -> Result<Found, Refusal> {
         let sender = &incoming.identity();
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         if !mail.references.is_empty()
             && let Some(thread) = tickets.thread_of_mail(sender, &mail.references).await?
             && let Some(role) = self.role_in(&thread, sender).await?
@@ -216,7 +216,7 @@ impl Service {
     }
 
     async fn find_messenger_thread(&self, incoming: &Incoming) -> Result<Found, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         let sender = incoming.identity();
         let latest = timeout(LOOKUP_TIMEOUT, tickets.latest_thread(&sender));
         let (own, alias) = futures::join!(latest, self.alias(&sender));
@@ -254,7 +254,7 @@ impl Service {
 
     /// Returns an open chat of the same person whose channel is down or has changed.
     async fn interrupted_thread(&self, sender: &Address) -> Result<Option<Thread>, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         for other in self.profile(sender).await?.verified {
             if self.shares_residency(&sender.account, &other.account)
                 && !self.is_mailbox(&other.account)
@@ -285,7 +285,7 @@ impl Service {
         let Some(id) = id.filter(|_| self.is_mailbox(&customer.account)) else {
             return Ok(None);
         };
-        let thread = self.context.links.tickets.get()?.thread(&message.thread).await?;
+        let thread = self.tickets.get()?.thread(&message.thread).await?;
         let wall_ms = self.context.now_ms();
         Ok(thread.map(|thread| MailThread { id, thread_key: thread.key, wall_ms }))
     }
@@ -308,7 +308,7 @@ impl Service {
         let Some(mail) = &incoming.mail else {
             return Ok(None);
         };
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         for mailbox in self.sibling_mailboxes(&incoming.account) {
             let customer = identity(&mailbox, &incoming.sender);
             if let Some(id) = self.bare_answer_id(incoming, &customer)

@@ -6,11 +6,12 @@
 //! WhatsApp ID holds a phone number. Of a provider's refusal, only the code appears.
 
 use channel_adapter::{Accepted, DeliveryStatus, Event, ProviderError, Retry};
-use kit::{MESSAGE_LOG, Span, hex};
+use kit::{Span, hex};
 use ports::requests::errors::reason_text;
 use proto_api::v1::Refusal;
 use ring::digest;
 
+use crate::MESSAGE_LOG;
 use crate::stored::{Incoming, Queued};
 use crate::v1::SuspensionCause;
 

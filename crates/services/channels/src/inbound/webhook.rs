@@ -21,7 +21,7 @@ use ports::requests::network::ClientNetwork;
 use ports::requests::slots::Slots;
 use tokio::time::timeout;
 
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::Account;
 
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -35,7 +35,7 @@ const BODIES_KIB: usize = 16 * BODIES_PER_NETWORK_KIB as usize;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) fn router(service: Arc<Service>) -> axum::Router {
+pub(crate) fn router(service: Arc<Channels>) -> axum::Router {
     let route = axum::routing::get(receive).post(receive);
     let bodies_kib = service.context.env.memory.scale(BODIES_KIB) as u32;
     let bodies = Slots::new("KiB of webhook requests", BODIES_PER_NETWORK_KIB, bodies_kib);
@@ -74,7 +74,7 @@ fn webhook_url(origin: &str, account: &str) -> String {
 }
 
 async fn receive(
-    State((service, bodies)): State<(Arc<Service>, Slots)>,
+    State((service, bodies)): State<(Arc<Channels>, Slots)>,
     Path(account): Path<String>,
     request: Request,
 ) -> Response {
@@ -115,7 +115,7 @@ async fn receive(
     task.await.ok().flatten().unwrap_or_else(retry_later)
 }
 
-impl Service {
+impl Channels {
     /// Returns an account's webhook address at the public address, and then at each site, for providers
     /// that take a fallback.
     pub(crate) fn webhook_urls(&self, account: &str, adapter: &str) -> Vec<String> {

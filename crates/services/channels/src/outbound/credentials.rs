@@ -22,7 +22,7 @@ use crate::inbound::is_undeliverable;
 use crate::inbound::masking::mask_error;
 use crate::inbound::screening::suspended::to_cause;
 use crate::inbound::trail::Fate;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::Outgoing;
 use crate::tokens::REFERENCE_SEPARATOR;
 use crate::v1::SuspensionCause;
@@ -117,7 +117,7 @@ fn keep_own_words(context: &ServiceContext, mut message: InboundMessage) -> Inbo
     message
 }
 
-impl Service {
+impl Channels {
     /// Revokes the credentials that an event brings back. Returns `Continue` with what is left
     /// to store, or `Break` with the event's fate if nothing is left.
     ///

@@ -2,16 +2,13 @@
 
 use bytes::Bytes;
 use channel_adapter::{Bounce, DeliveryReport, DeliveryStatus, Event, InboundMessage};
-use kit::{
-    CONFIRMATION_THREAD_PREFIX, CONTROL_GROUP, Credential, OutboxMessage, Purpose,
-    STAFF_THREAD_PREFIX,
-};
+use kit::{CONTROL_GROUP, Credential};
 use ports::requests::errors::{RefusalExt as _, refusal};
 use proto_api::v1::{ErrorReason, Principal, Role};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, SALES, WEB, rejection, wait, written};
 use crate::model::identity;
-use crate::v1;
+use crate::{CONFIRMATION_THREAD_PREFIX, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, v1};
 
 const ANN: &str = "ann@example.com";
 
@@ -151,7 +148,7 @@ async fn answer_to_a_resume_link_revokes_it_and_keeps_only_the_customers_words()
     let body = format!("Still there?\n\n> {}\n> {}", &token[..30], &token[30..]);
     node.deliver(MAIL, answer(&node, "In-Reply-To", &body)).await;
     assert_eq!(node.texts("c1-1"), ["hello", "Still there?"]);
-    assert!(node.world.mail_files.lock().is_empty());
+    assert!(files::testing::stored(&node.memory).is_empty());
     let redeem = v1::RedeemResumeLinkRequest { request_id: node.id(), token };
     assert_eq!(node.call(redeem).await.unwrap_err().reason(), ErrorReason::Unauthenticated);
 }
@@ -195,7 +192,7 @@ async fn set_signing(node: &Fixture, is_signed: bool) {
 #[tokio::test(start_paused = true)]
 async fn unsigned_message_proves_no_sender() {
     let node = Fixture::start().await;
-    let info = || node.context.links.channels.get().unwrap().info(CHAT).unwrap();
+    let info = || node.service.info(CHAT).unwrap();
     set_signing(&node, false).await;
     node.write(CHAT, "ann", "where is my order?").await;
     assert!(!node.world.summary("c1-1").verified);

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use kit::wording::locales;
 use kit::{
-    Address, OutboxMail, OutboxMessage, Thread, Transaction, UnverifiedAccess, agent_profile,
-    has_ended, locate_conversation, not_allowed, principal, require, retry_on_conflict,
-    sees_everything,
+    Address, Transaction, agent_profile, has_ended, locate_conversation, not_allowed, principal,
+    require, retry_on_conflict, sees_everything,
 };
 use ports::requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use ports::requests::validate;
@@ -17,12 +16,19 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::model::{WEEK_MS, hash, identity};
-use crate::service::{Service, no_adapter, value_or_default};
+use crate::service::{Channels, no_adapter, value_or_default};
 use crate::stored::{
     Account, DedupMarker, LastInbound, OutboxTask, Purpose, RedeemedLink, Routing,
 };
 use crate::tokens::{RESUME_TTL_MS, Resume, invalid_link, revocation_id};
 use crate::v1::{self, Route, RouteChange, RouteChangeCause};
+use crate::{OutboxMail, OutboxMessage, Thread, UnverifiedAccess};
+
+/// Issues visitor tokens for a customer whose identity another service has established.
+pub trait VisitorTokens: Send + Sync {
+    /// Returns a token that reaches only one conversation, and its expiry in Unix milliseconds.
+    fn issue(&self, customer: &Address, conversation_id: &str) -> Result<(String, u64), Refusal>;
+}
 
 /// The fields of `GetTicketRequest` that an access check needs.
 #[derive(Clone, prost::Message)]
@@ -43,7 +49,7 @@ impl Rpc for GetTicketRequest {
     const READ_ONLY: bool = true;
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::GetDeliveryRequest => get(service, request, call).await,
     v1::MoveConversationRequest => move_conversation(service, request, call).await,
     v1::SendTemplateRequest => send_template(service, request, call).await,
@@ -73,7 +79,7 @@ fn require_open(thread: &Thread) -> Result<(), Refusal> {
     Ok(())
 }
 
-impl Service {
+impl Channels {
     /// Returns the link for a resume token.
     pub(crate) fn resume_url(&self, resume: &Resume) -> String {
         format!("{}/resume#{}", self.context.public_url(), resume.sign(&self.context))
@@ -120,7 +126,7 @@ impl Service {
     ) -> Result<Option<Thread>, Refusal> {
         let names_one = ticket_id.is_empty() != conversation_id.is_empty();
         require(names_one, "ticket_id", "is required, unless conversation_id is set instead")?;
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         if ticket_id.is_empty() {
             let (_, id) = locate_conversation(conversation_id)?;
             self.context.api.conversation_as_caller(&id, call).await?;
@@ -204,7 +210,7 @@ impl Service {
             };
             api.call_as_system(&request).await?;
         }
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         tickets.thread_of_conversation(conversation_id).await.map(drop)
     }
 
@@ -226,7 +232,7 @@ impl Service {
 }
 
 async fn get(
-    service: &Service,
+    service: &Channels,
     request: &v1::GetDeliveryRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetDeliveryResponse, Refusal> {
@@ -267,7 +273,7 @@ async fn get(
 }
 
 async fn move_conversation(
-    service: &Service,
+    service: &Channels,
     request: &v1::MoveConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::MoveConversationResponse, Refusal> {
@@ -275,7 +281,7 @@ async fn move_conversation(
     let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
-        let spellings = service.context.spellings_of(&request.account, &request.address).await;
+        let spellings = service.customers.spellings_of(&request.account, &request.address).await;
         let routes = service.verified_routes(&thread.customer).await?;
         let to = routes.into_iter().find(|route| spellings.contains(&route.identity()));
         let to = to
@@ -309,7 +315,7 @@ async fn move_conversation(
 }
 
 async fn send_template(
-    service: &Service,
+    service: &Channels,
     request: &v1::SendTemplateRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendTemplateResponse, Refusal> {
@@ -319,7 +325,7 @@ async fn send_template(
 }
 
 async fn decide_template(
-    service: &Service,
+    service: &Channels,
     thread: Thread,
     request: &v1::SendTemplateRequest,
     call: &ForwardCall,
@@ -336,7 +342,7 @@ async fn decide_template(
     let template = template.ok_or_else(|| not_found("template", &request.name))?;
     let template = crate::accounts::templates::fill(&template, request)?;
     let text = template.filled_text();
-    let tickets = service.context.links.tickets.get()?;
+    let tickets = service.tickets.get()?;
     let user = &principal(call)?.name;
     let sequence = tickets.add_sent(&thread.ticket_id, &message_id, user, &text).await?;
     let mut queued = service.to_queued(&OutboxMessage {
@@ -356,13 +362,14 @@ async fn decide_template(
 }
 
 async fn start(
-    service: &Service,
+    service: &Channels,
     request: &v1::StartConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::StartConversationResponse, Refusal> {
     let context = &service.context;
     context.channel_account(&request.account)?;
-    let to = context.parse_identity("address", &request.account, &request.address).await?;
+    let to =
+        service.customers.parse_identity("address", &request.account, &request.address).await?;
     let home = context.cluster.cell_for_customer(&to.account, &to.customer)?;
     let cell = context.cell_for_request(call, &request.request_id, &to.account, home).await?;
     let rule = || async {
@@ -375,7 +382,7 @@ async fn start(
 }
 
 async fn open_or_join(
-    service: &Service,
+    service: &Channels,
     request: &v1::StartConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::StartConversationResponse, Refusal> {
@@ -408,12 +415,12 @@ async fn open_or_join(
         let message = "the channel account's residency excludes the agent's site";
         return Err(refusal(ErrorReason::AgentNotEligible, message));
     }
-    let to = service.context.identity(&request.account, &request.address).await;
+    let to = service.customers.identity(&request.account, &request.address).await;
     if !sees_everything(caller) {
-        service.context.links.customer_requests.get()?.check_contact(caller, &to).await?;
+        service.customers.requests.get()?.check_contact(caller, &to).await?;
     }
     if !service.is_mailbox(&to.account) {
-        let tickets = service.context.links.tickets.get()?;
+        let tickets = service.tickets.get()?;
         let own = tickets.latest_thread(&to).await?.filter(|thread| thread.is_conversation_open);
         if let Some(thread) = own.or(service.moved_thread(&to).await?) {
             let conversation_id = thread.conversation_id;
@@ -438,7 +445,7 @@ async fn open_or_join(
 }
 
 async fn send_link(
-    service: &Service,
+    service: &Channels,
     request: &v1::SendResumeLinkRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendResumeLinkResponse, Refusal> {
@@ -462,7 +469,7 @@ async fn send_link(
             sequence: 1,
             customer: thread.customer.clone(),
             recipient: Some(to.identity()),
-            purpose: kit::Purpose::Announcement,
+            purpose: crate::Purpose::Announcement,
             text: locales::format(&language, "server.channels.link", &[("link", url.as_str())]),
             mail: OutboxMail { subject, ..OutboxMail::default() },
             give_up_ms: resume.expires_wall_ms,
@@ -483,7 +490,7 @@ async fn send_link(
 }
 
 async fn find_moved(
-    service: &Service,
+    service: &Channels,
     request: &v1::FindMovedConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::FindMovedConversationResponse, Refusal> {
@@ -511,13 +518,13 @@ async fn find_moved(
 
 /// Uses a resume link up, and moves the ticket to the widget. Returns false after a conflict.
 async fn use_link(
-    service: &Service,
+    service: &Channels,
     id: &str,
     resume: &Resume,
     redeemed: &RedeemedLink,
 ) -> Result<bool, Refusal> {
     let store = &service.context.store;
-    let tickets = service.context.links.tickets.get()?;
+    let tickets = service.tickets.get()?;
     let (cell, _) = locate_conversation(id)?;
     match store.get::<RedeemedLink>(cell, &redeemed.id).await? {
         Some(earlier) if earlier.value.request_id == redeemed.request_id => return Ok(true),
@@ -545,7 +552,7 @@ async fn use_link(
 }
 
 async fn redeem(
-    service: &Service,
+    service: &Channels,
     request: &v1::RedeemResumeLinkRequest,
 ) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
     validate::request_id(&request.request_id)?;
@@ -555,7 +562,7 @@ async fn redeem(
     }
     let (_, id) = locate_conversation(&resume.conversation_id)?;
     let found = service.context.api.conversation_as_system(&id).await?;
-    let issuer = service.context.links.visitor_tokens.get()?;
+    let issuer = service.visitor_tokens.get()?;
     let owner = identity(&found.account, &found.customer);
     let fallbacks = service.settings(&found.account).fallback_accounts;
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use crate::accounts::problems::{from_public, to_problem};
 use crate::failover::breaker::RETRY_INTERVAL;
 use crate::outbound::rules::millis;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, Hold};
 use crate::v1::{ChannelHealth, SendingHold};
 
@@ -151,7 +151,7 @@ impl Unrecorded {
     }
 }
 
-impl Service {
+impl Channels {
     /// Returns the revision of an account's settings, or 0 if it has no adapter.
     pub(crate) fn settings_revision(&self, account: &str) -> u64 {
         let stored = self.context.store.local_control().get::<Account>(account);

@@ -10,7 +10,7 @@ use kit::{Address, CONTROL_GROUP};
 use proto_api::v1::Refusal;
 
 use crate::model::{hash, identity, identity_id};
-use crate::service::{Service, value_or_default};
+use crate::service::{Channels, value_or_default};
 use crate::stored::{Account, OptOut, Origin};
 
 /// The numbers or apps that are remembered for one account.
@@ -18,7 +18,7 @@ pub(crate) const FINGERPRINTS_MAX: usize = 32;
 
 kit::entity!(|origin| Origin { kind: "channel_origin", id: origin.account.clone() });
 
-impl Service {
+impl Channels {
     /// Returns an account's origin once it uses `adapter` with `options`, which include the secrets.
     pub(crate) async fn next_origin(
         &self,
@@ -61,7 +61,7 @@ impl Service {
     pub(crate) async fn opt_outs(&self, to: &Address) -> Result<Vec<(u32, OptOut)>, Refusal> {
         let mut accounts = self.former_names(&to.account)?;
         accounts.push(to.account.clone());
-        let spellings = self.context.spellings(to);
+        let spellings = self.customers.spellings(to);
         let mut found = Vec::new();
         for account in accounts {
             let cells = self.context.cluster.account_cells(&account)?;

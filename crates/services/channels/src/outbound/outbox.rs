@@ -15,8 +15,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use kit::{
-    Address, Channels as _, DAY_MS, Delivery, Entity, HOUR_MS, Headroom, Job, MINUTE_MS, Next,
-    Order, OutboxMail, OutboxMessage, Scan, Stored, Transaction, contended, not_allowed, truncate,
+    Address, DAY_MS, Entity, HOUR_MS, Headroom, Job, MINUTE_MS, Next, Order, Scan, Stored,
+    Transaction, contended, not_allowed, truncate,
 };
 use platform::trace;
 use ports::requests::disk_room::headroom_step_bytes;
@@ -27,11 +27,12 @@ use records::Record;
 use crate::failover::RouteDecision;
 use crate::model::{WEEK_MS, identity, queue_prefix, queued_id};
 use crate::outbound::sending::{Outcome, Sending, Wait};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{
     FileReference, OutboxTask, Outgoing, OutgoingMail, Purpose, Queued, StaffMail,
 };
 use crate::v1::Route;
+use crate::{Delivery, OutboxMail, OutboxMessage};
 
 /// The timers that one account may occupy, of the 64 that a cell runs.
 const CONCURRENT_MAX: usize = 40;
@@ -76,14 +77,14 @@ fn to_outgoing_mail(mail: &OutboxMail, quoted_bytes_max: usize) -> OutgoingMail 
     }
 }
 
-impl Service {
+impl Channels {
     /// Returns the record of a message that is enqueued now.
     pub(crate) fn to_queued(&self, message: &OutboxMessage) -> Queued {
         let now_ms = self.context.now_ms();
         let purpose = match message.purpose {
-            kit::Purpose::Reply => Purpose::Reply,
-            kit::Purpose::Announcement => Purpose::Announcement,
-            kit::Purpose::Notice => Purpose::Notice,
+            crate::Purpose::Reply => Purpose::Reply,
+            crate::Purpose::Announcement => Purpose::Announcement,
+            crate::Purpose::Notice => Purpose::Notice,
         };
 
         let text = truncate(&message.text, TEXTS_BYTES_MAX);
@@ -204,7 +205,7 @@ impl Service {
     }
 }
 
-pub(crate) struct OutboxJob(pub(crate) Arc<Service>);
+pub(crate) struct OutboxJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for OutboxJob {
@@ -246,7 +247,7 @@ impl Job for OutboxJob {
 
 impl OutboxJob {
     async fn send_thread(
-        service: &Service,
+        service: &Channels,
         cell: u32,
         due: Stored<OutboxTask>,
     ) -> Result<(), Refusal> {
@@ -287,7 +288,7 @@ impl OutboxJob {
 
 /// One run of the job for one thread.
 struct Run<'a> {
-    service: &'a Service,
+    service: &'a Channels,
     cell: u32,
     /// Empty unless the thread is a ticket.
     decision: RouteDecision,
@@ -426,7 +427,7 @@ impl Run<'_> {
 
         if message.is_for_staff() {
             // An admin may have chosen another mailbox since the mail was enqueued.
-            let mailbox = service.context.staff_mailbox(service);
+            let mailbox = service.staff_mailbox();
             return Ok(mailbox.map(|account| external(&identity(&account, &customer.customer))));
         }
 
@@ -443,7 +444,7 @@ impl Run<'_> {
             } else if service.is_mailbox(&route_account) {
                 Some(route_account)
             } else {
-                let tickets = service.context.links.tickets.get()?;
+                let tickets = service.tickets.get()?;
                 let queue = tickets.thread(&message.thread).await?.map(|thread| thread.queue);
                 let mailbox = service.mailbox_for(&customer.account, &queue.unwrap_or_default());
                 mailbox.account().map(str::to_owned)

@@ -7,20 +7,25 @@ use channel_adapter::{
     Retry,
 };
 use kit::recovery::endings::Ending;
-use kit::{
-    DAY_MS, DataSubject, Delivery, Entity as _, HOUR_MS, OutboxMail, OutboxMessage, Purpose,
-    Transaction,
-};
+use kit::{DAY_MS, DataSubject, Entity as _, HOUR_MS, Transaction};
 use proto_api::v1::{ErrorReason, OpenRequest, Principal, Refusal, Role};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, outage, rejection, wait, written};
 use crate::model::identity;
 use crate::stored::{OptOut, OutboxTask};
 use crate::v1::{ListUndeliveredStaffMailRequest, MessageTemplate, SendTemplateRequest};
+use crate::{Delivery, OutboxMail, OutboxMessage, Purpose};
 
 /// Starts with the ticket `T1-1`, whose reply window has ended.
 async fn outside_the_window() -> Fixture {
     let node = Fixture::start().await;
+    let ann = identity(CHAT, "ann");
+    customers::testing::add_named_profile(
+        &node.service.customers,
+        &node.memory,
+        &ann,
+        "Dr. Ann Li",
+    );
     node.write(CHAT, "ann", "hello").await;
     node.pass(2 * HOUR_MS).await;
     node
@@ -33,8 +38,7 @@ async fn notice(node: &Fixture, ticket_id: &str, text: &str) {
 /// Returns the transaction that cancels a message of `T1-1`.
 async fn canceling(node: &Fixture, sequence: u32) -> Result<Transaction, Refusal> {
     let mut writes = Transaction::default();
-    let channels = node.context.links.channels.get().unwrap();
-    channels.cancel(&mut writes, 1, "T1-1", sequence).await?;
+    node.service.cancel(&mut writes, 1, "T1-1", sequence).await?;
     Ok(writes)
 }
 
@@ -242,7 +246,7 @@ async fn stop_outlasts_an_erasure() {
     let node = Fixture::start().await;
     let stop = InboundMessage { consent: Some(Consent::Withdrawn), ..written("ann", "STOP") };
     node.receive(CHAT, stop).await;
-    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = node.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: identity(CHAT, "ann"), conversation_ids: Vec::new() };
     data.erase(&subject).await.unwrap();
     let left = data.export(&subject).await.unwrap();
@@ -266,10 +270,11 @@ async fn only_automatic_mail_is_limited_per_day() {
 async fn mail_is_one_message_with_its_recipients_html_and_quotation() {
     let node = Fixture::start().await;
     node.write(MAIL, "ann@example.com", "hello").await;
-    node.world.mail_files.lock().insert("body".to_owned(), "<b>Hi</b>".into());
+    let owner = identity(MAIL, "ann@example.com");
+    let body = node.service.files.put_mail(&owner, "body.html", "<b>Hi</b>".into()).await.unwrap();
     let mail = OutboxMail {
         to: vec!["bob@example.com".to_owned()],
-        html_file_id: "body".to_owned(),
+        html_file_id: body.id,
         quoted_text: "hello".to_owned(),
         ..OutboxMail::default()
     };
@@ -330,7 +335,7 @@ async fn messages_to_a_visitor_end_cleanly_or_take_a_verified_identity() {
     let open = OpenRequest { account: WEB.into(), customer: "eve".into(), ..Default::default() };
     node.world.open(&open, &Default::default()).await.unwrap();
     node.reply("T1-1", "in the widget").await;
-    node.world.people.lock().push(vec![identity(WEB, "bob"), identity(MAIL, "bob@example.com")]);
+    node.link_all(&[identity(WEB, "bob"), identity(MAIL, "bob@example.com")]);
     for customer in ["eve", "bob"] {
         let survey = OutboxMessage {
             thread: format!("survey/{customer}"),
@@ -389,7 +394,7 @@ async fn transcript_has_the_reply_token_of_its_ticket() {
 async fn undelivered_mail_to_staff_is_listed_until_the_next_one() {
     let node = Fixture::start().await;
     let mail = |name: &str| OutboxMessage {
-        thread: format!("{}{name}", kit::STAFF_THREAD_PREFIX),
+        thread: format!("{}{name}", crate::STAFF_THREAD_PREFIX),
         sequence: 1,
         recipient: Some(identity(MAIL, "sam@acme.example")),
         customer: identity(MAIL, "sam@acme.example"),

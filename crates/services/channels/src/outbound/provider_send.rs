@@ -22,7 +22,7 @@ use crate::inbound::masking::mask_error;
 use crate::model::WEEK_MS;
 use crate::outbound::hold::{Evidence, REFUSED};
 use crate::outbound::pacing::Turn;
-use crate::service::{Connection, Service};
+use crate::service::{Channels, Connection};
 use crate::stored::{Outgoing, OutgoingMail, ReportedRefusal};
 
 /// Why a message waits for its turn. The console translates this text.
@@ -69,7 +69,7 @@ fn asked_delay(error: &ProviderError) -> Duration {
     }
 }
 
-impl Service {
+impl Channels {
     /// Sends a message, unless the provider has accepted an attempt whose result the caller has missed.
     pub(crate) async fn send_here(
         &self,
@@ -84,8 +84,8 @@ impl Service {
         let accepted = result.get_or_try_init(send).await?.clone();
 
         if !is_test && !accepted.recipient_alias.is_empty() {
-            let recipient = self.context.respelled(account, &customer);
-            let alias = self.context.respelled(account, &accepted.recipient_alias);
+            let recipient = self.customers.respelled(account, &customer);
+            let alias = self.customers.respelled(account, &accepted.recipient_alias);
             Box::pin(self.note_recipient_alias(recipient, alias)).await;
         }
         Ok(accepted)
@@ -212,8 +212,7 @@ impl Service {
         if file_id.is_empty() {
             return Ok(String::new());
         }
-        let files = self.context.links.files.get()?;
-        match files.get(owner, file_id).await {
+        match self.files.get(owner, file_id).await {
             Ok((_, bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
             Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(String::new()),
             Err(refused) => Err(refused),
@@ -255,7 +254,7 @@ impl Service {
         let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
         let mut files = Vec::new();
         for attached in outgoing.files {
-            let store = self.context.links.files.get()?;
+            let store = &self.files;
             let (file, bytes) = store.get(&owner, &attached.id).await?;
             files.push(OutboundFile {
                 name: if attached.name.is_empty() { file.name } else { attached.name },
@@ -267,7 +266,7 @@ impl Service {
         }
         Ok(OutboundMessage {
             idempotency_key: outgoing.key,
-            recipient: self.context.respelled(account, &outgoing.recipient).customer,
+            recipient: self.customers.respelled(account, &outgoing.recipient).customer,
             author_name: outgoing.author_name,
             text: outgoing.text,
             mail: self.load_mail(&owner, outgoing.mail.unwrap_or_default()).await?,

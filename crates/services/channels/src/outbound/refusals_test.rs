@@ -5,13 +5,14 @@ use std::time::Duration;
 use channel_adapter::{
     Bounce, Cause, DeliveryReport, DeliveryStatus, Event, ProviderError, Retry, Secrets, SendLimits,
 };
-use kit::{Delivery, HOUR_MS, MINUTE_MS, OutboxMessage, Purpose, Transaction};
+use kit::{HOUR_MS, MINUTE_MS, Transaction};
 use ports::RecordReplica as _;
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, Provider, SALES, outage, wait};
 use crate::model::{identity, queued_id};
 use crate::stored::Queued;
 use crate::v1::{self, ChannelHealth, ProblemCause};
+use crate::{Delivery, OutboxMessage, Purpose};
 
 const ANN: &str = "ann@example.com";
 const SECOND: Duration = Duration::from_secs(1);
@@ -47,7 +48,6 @@ async fn exchange(change: impl FnOnce(&mut Provider)) -> Fixture {
 
 /// Enqueues a reply to each of `count` customers, in the outboxes of two cells.
 pub(crate) async fn reply_to_many(node: &Fixture, account: &str, count: u32, sequence: u32) {
-    let channels = node.context.links.channels.get().unwrap();
     for number in 0..count {
         let customer = identity(account, &format!("c{number}@example.com"));
         let message = OutboxMessage {
@@ -60,7 +60,7 @@ pub(crate) async fn reply_to_many(node: &Fixture, account: &str, count: u32, seq
             ..OutboxMessage::default()
         };
         let mut writes = Transaction::default();
-        channels.enqueue(&mut writes, &message);
+        node.service.enqueue(&mut writes, &message);
         node.context.store.commit(1 + number % 2, writes).await.unwrap().unwrap();
     }
 }
@@ -309,8 +309,7 @@ async fn hold_outlasts_the_node_that_began_it_and_its_reply_can_be_canceled() {
     reply_to_many(&node, MAIL, 5, 1).await;
     wait(5).await;
     assert_eq!((attempts(&node), channel(&node).await.health()), (1, ChannelHealth::Down));
-    let channels = node.context.links.channels.get().unwrap();
-    channels.cancel(&mut Transaction::default(), 2, "T2-1", 1).await.unwrap();
+    node.service.cancel(&mut Transaction::default(), 2, "T2-1", 1).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,18 +12,19 @@ use std::sync::Arc;
 use channel_adapter::{Bounce, DeliveryReport, DeliveryStatus, ProviderError, Retry, Scope};
 use futures::future::join_all;
 use kit::{
-    Delivery, Entity, Event, HOUR_MS, Job, MINUTE_MS, Next, RetryPolicy, Stored, Transaction,
-    contended, truncate,
+    Entity, Event, HOUR_MS, Job, MINUTE_MS, Next, RetryPolicy, Stored, Transaction, contended,
+    truncate,
 };
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::Delivery;
 use crate::accounts::problems::{failure_reason, without_cause};
 use crate::failover::health::event;
 use crate::model::{hash, queued_id};
 use crate::outbound::hold::held_reason;
 use crate::outbound::rules::{RETRY, millis};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{OutboxTask, Queued, Report, ReportedRefusal, ReportedState, Sent, Usage};
 
@@ -108,7 +109,7 @@ impl Report {
 
 /// Returns true for the thread of a link that confirms a visitor's address.
 pub(crate) fn is_link(thread: &str) -> bool {
-    thread.starts_with(kit::CONFIRMATION_THREAD_PREFIX)
+    thread.starts_with(crate::CONFIRMATION_THREAD_PREFIX)
 }
 
 /// Returns the event for a ticket's message that will never arrive.
@@ -122,7 +123,7 @@ pub(crate) fn recipient_hash(sent_id: &str, address: &str) -> String {
     hash(&[sent_id, &address.to_ascii_lowercase()])
 }
 
-impl Service {
+impl Channels {
     /// Returns the record of a provider's report, which is due now.
     pub(crate) fn to_report(&self, account: &str, report: &DeliveryReport) -> Report {
         let sent_id = hash(&[account, &report.provider_id]);
@@ -242,7 +243,7 @@ impl Service {
 
     /// Passes a provider's report to its ticket. Returns false if `cell` does not have the reported message.
     async fn apply_report(&self, cell: u32, report: &Report) -> Result<bool, Refusal> {
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = self.tickets.get()?;
         let delivery = report.delivery();
         let Some(stored) = self.context.store.get::<Sent>(cell, &report.sent_id).await? else {
             return self.report_staff_mail(cell, report).await;
@@ -274,7 +275,7 @@ impl Service {
     }
 }
 
-pub(crate) struct ReportJob(pub(crate) Arc<Service>);
+pub(crate) struct ReportJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for ReportJob {
@@ -295,7 +296,7 @@ impl Job for ReportJob {
             // A ticket in this cell changes in the commit that deletes the report.
             let mut deletion = Transaction::default();
             deletion.require_unchanged(due).delete::<Report>(&report.id());
-            let tickets = service.context.links.tickets.get()?;
+            let tickets = service.tickets.get()?;
             let (id, delivery) = (&report.ticket_id, report.delivery());
             let along = Some((cell, &deletion));
             match tickets.report_delivery(id, report.sequence, &delivery, along).await {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::failover::RECENT_MS;
 use crate::failover::health::TICK;
 use crate::model::{account_key, identity, recent_prefix, ticket_cell};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, Contact, Health, OutboxTask, SweepState};
 
 const PAGE_SIZE: u32 = 500;
@@ -25,7 +25,7 @@ const RECENT_MAX: u32 = 1_000;
 const LOOKUPS_IN_FLIGHT: usize = 32;
 
 /// Counts what waits in each cell. It needs no events.
-pub(crate) struct Observer(pub(crate) Arc<Service>);
+pub(crate) struct Observer(pub(crate) Arc<Channels>);
 
 impl Worker for Observer {
     fn name(&self) -> &'static str {
@@ -49,7 +49,7 @@ impl Worker for Observer {
     }
 }
 
-impl Service {
+impl Channels {
     /// Wakes an account's threads in the cells that this node leads, whenever the account or one of
     /// its fallbacks goes down or up, and whenever its hold begins or ends.
     pub(crate) async fn run_sweeps(&self, account: &Stored<Account>) {
@@ -142,7 +142,7 @@ impl Service {
         if !contact.ticket_id.is_empty() {
             return Some(contact.ticket_id);
         }
-        let tickets = self.context.links.tickets.get().ok()?;
+        let tickets = self.tickets.get().ok()?;
         let customer = identity(&contact.account, &contact.address);
         Some(tickets.latest_thread(&customer).await.ok()??.ticket_id)
     }

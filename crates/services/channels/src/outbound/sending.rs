@@ -8,7 +8,7 @@
 use channel_adapter::{Accepted, DeliveryReport, DeliveryStatus, ProviderError, Retry, Scope};
 use kit::wording::locales;
 use kit::{
-    ClusterNode, DAY_MS, Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored,
+    ClusterNode, DAY_MS, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, SendGuard, Stored,
     Transaction, truncate,
 };
 use mutants::mutant;
@@ -24,10 +24,10 @@ use crate::outbound::hold::held_reason;
 use crate::outbound::provider_send::PACED_REASON;
 use crate::outbound::reports::{REASON_BYTES_MAX, failure_event, is_link, recipient_hash};
 use crate::outbound::rules::{self, Allowance, RETRY, SendRestriction, millis};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Outgoing, Purpose, Queued, Report, Sent, StaffMail};
-use crate::tokens;
 use crate::v1::{ChannelHealth, MessageTemplate, Route};
+use crate::{Delivery, tokens};
 
 /// How often a held message looks for a new fallback identity, if nothing wakes it.
 const RECHECK: RetryPolicy = RetryPolicy::growing(MINUTE_MS, 15 * MINUTE_MS);
@@ -81,7 +81,7 @@ impl Wait {
 
 /// A message that a run of the outbox is handling.
 pub(crate) struct Sending<'a> {
-    service: &'a Service,
+    service: &'a Channels,
     cell: u32,
     stored: Stored<Queued>,
     /// The message with its uncommitted progress.
@@ -98,7 +98,7 @@ pub(crate) struct Sending<'a> {
 }
 
 impl<'a> Sending<'a> {
-    pub(crate) fn new(service: &'a Service, cell: u32, stored: Stored<Queued>) -> Self {
+    pub(crate) fn new(service: &'a Channels, cell: u32, stored: Stored<Queued>) -> Self {
         let message = stored.value.clone();
         let writes = Transaction::default();
         Self {
@@ -659,8 +659,8 @@ impl<'a> Sending<'a> {
         allowance: &Allowance,
     ) -> Outgoing {
         let context = &self.service.context;
-        let name = async { context.links.customers.get()?.caller_name(&route.identity()).await };
-        let name = context.tolerate("find a customer's name", name.await);
+        let name = self.service.customers.caller_name(&route.identity()).await;
+        let name = context.tolerate("find a customer's name", name);
         let template = crate::accounts::templates::greet(template, &name.unwrap_or_default());
         Outgoing {
             recipient: allowance.recipient(&route.address),

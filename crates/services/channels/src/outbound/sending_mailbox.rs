@@ -3,7 +3,32 @@
 //! Invariant: the order of the mailboxes decides nothing, so no answer leaves from another
 //! department's address by chance.
 
-use kit::SendingMailbox;
+/// The mailbox that writes to a customer of another channel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SendingMailbox {
+    /// This channel account.
+    Account(String),
+    /// Several could, and an admin must choose.
+    Undecided,
+    /// There is none with the customer's residency.
+    Missing,
+}
+
+impl SendingMailbox {
+    /// Returns the channel account, if one can send.
+    pub fn account(&self) -> Option<&str> {
+        match self {
+            Self::Account(account) => Some(account),
+            Self::Undecided | Self::Missing => None,
+        }
+    }
+}
+
+/// Knows the mailboxes that admins have chosen to send the answers to chats.
+pub trait MailboxChoices: Send + Sync {
+    /// Returns the choice for a channel account from the local replica.
+    fn chosen_mailbox(&self, account: &str) -> Option<String>;
+}
 
 /// A mailbox with the customer's residency.
 pub(crate) struct Candidate {

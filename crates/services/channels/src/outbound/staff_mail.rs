@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use kit::{Entity as _, STAFF_THREAD_PREFIX, Scan, Transaction};
+use kit::{Entity as _, Scan, Transaction};
 use proto_api::v1::Refusal;
 
+use crate::STAFF_THREAD_PREFIX;
 use crate::model::{RETENTION_MS, hash};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Queued, Report, ReportedState, StaffMail};
 use crate::v1::{ListUndeliveredStaffMailResponse, UndeliveredStaffMail};
 
@@ -41,7 +42,7 @@ impl StaffMail {
     }
 }
 
-impl Service {
+impl Channels {
     /// Stores a provider's report. Returns false if `cell` does not have the reported mail to staff.
     pub(crate) async fn report_staff_mail(
         &self,

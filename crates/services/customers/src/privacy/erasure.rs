@@ -28,7 +28,7 @@ use ports::requests::validate;
 use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Refusal};
 use tokio::time::sleep;
 
-use crate::Service;
+use crate::Customers;
 use crate::directory::busy;
 use crate::model::{IDENTITIES_MAX, cell_of, hash_of};
 use crate::stored::{ErasedIdentity, ErasureJob, Pointer, Profile};
@@ -80,12 +80,8 @@ impl ErasureJob {
         }
     }
 
-    pub(crate) fn of_identity(
-        identity: &Address,
-        principal: String,
-        context: &ServiceContext,
-    ) -> Self {
-        Self::new(hash_of(identity), context.spellings(identity), principal, context)
+    pub(crate) fn of_identity(identity: &Address, principal: String, service: &Customers) -> Self {
+        Self::new(hash_of(identity), service.spellings(identity), principal, &service.context)
     }
 }
 
@@ -97,7 +93,7 @@ struct Cleared {
 }
 
 /// The job of [`ErasureJob`].
-pub(crate) struct Eraser(pub(crate) Arc<Service>);
+pub(crate) struct Eraser(pub(crate) Arc<Customers>);
 
 #[async_trait::async_trait]
 impl Job for Eraser {
@@ -132,7 +128,7 @@ impl Job for Eraser {
     }
 }
 
-impl Service {
+impl Customers {
     /// Returns the cell for the job of an identity that has no profile.
     pub(crate) fn erasure_cell(&self, identity: &Address) -> Result<u32, Refusal> {
         let cluster = &self.context.cluster;

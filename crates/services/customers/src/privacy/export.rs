@@ -17,14 +17,14 @@ use serde_json::{Value, json};
 use crate::history::PAGE;
 use crate::privacy::matches::{CONCURRENT_MATCHES, Matches};
 use crate::stored::Profile;
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
 /// The exported kind of a file.
 const FILE_KIND: &str = "attachment";
 /// The identities whose conversations one page reads.
 const IDENTITIES_PER_PAGE: usize = 4;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::ExportCustomerRequest => Box::pin(export(service, request, call)).await,
 });
 
@@ -66,7 +66,7 @@ fn set_apart(records: &mut Records, kinds: &[&str]) -> (Records, Vec<String>) {
     (internal, Vec::from_iter(message_ids))
 }
 
-impl Service {
+impl Customers {
     /// Asks all services at once. Their reads of one subject share a barrier for each cell.
     async fn export_from_services(
         &self,
@@ -170,7 +170,7 @@ impl Service {
 }
 
 async fn export(
-    service: &Service,
+    service: &Customers,
     request: &v1::ExportCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::ExportCustomerResponse, Refusal> {

@@ -13,10 +13,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kit::recovery::erasures::Tombstone;
-use kit::{
-    Address, AddressForm, AddressHolder, AddressUse, RequestVisibility, Stored, contact_address,
-    sees_everything,
-};
+use kit::{Address, AddressHolder, AddressUse, Stored, sees_everything};
 use ports::requests::errors::{field_invalid, no_routing_config};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
@@ -25,7 +22,7 @@ use crate::model::hash_of;
 use crate::privacy::Target;
 use crate::privacy::single_requests::RequestMatch;
 use crate::stored::Profile;
-use crate::{Service, v1};
+use crate::{AddressForm, Customers, RequestVisibility, contact_address, v1};
 
 /// The tickets that the description of a match names.
 const LISTED_TICKETS_MAX: usize = 20;
@@ -34,7 +31,7 @@ const SEARCHED_HOLDERS_MAX: usize = 50;
 /// The matches that are read or written at once.
 pub(crate) const CONCURRENT_MATCHES: usize = 16;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::ListCustomerMatchesRequest => Box::pin(list(service, request, call)).await,
 });
 
@@ -118,12 +115,12 @@ pub(crate) struct Matches {
     correspondents: Vec<(Address, String)>,
 }
 
-impl Service {
+impl Customers {
     /// Returns the email address or the phone number that is an identity's ID.
     pub(crate) fn address_in(&self, identity: &Address) -> Option<String> {
         // An ID that only looks like an address is another customer's.
         let is_normal = |id: &String| contact_address(id).as_ref() == Some(id);
-        let spellings = self.context.spellings(identity).into_iter();
+        let spellings = self.spellings(identity).into_iter();
         spellings.map(|spelling| spelling.customer).find(is_normal)
     }
 
@@ -131,7 +128,7 @@ impl Service {
     pub(crate) fn spellings_in(&self, found: &Match) -> Vec<Address> {
         let mut all = found.identities();
         for identity in found.identities() {
-            let mut others = self.context.spellings(&identity);
+            let mut others = self.spellings(&identity);
             others.retain(|spelling| !all.contains(spelling));
             all.extend(others);
         }
@@ -142,7 +139,7 @@ impl Service {
     async fn identities_for(&self, address: &str) -> Vec<Address> {
         let mut identities = Vec::new();
         for account in self.context.cluster.residencies().into_keys() {
-            identities.extend(self.context.spellings_of(account.as_str(), address).await);
+            identities.extend(self.spellings_of(account.as_str(), address).await);
         }
         identities
     }
@@ -150,7 +147,7 @@ impl Service {
     /// Returns the identities that a number would have had on WhatsApp, on the accounts that have no
     /// adapter now. Such an ID can also be a customer number that has the same digits.
     fn former_identities_for(&self, address: &str) -> Result<Vec<Address>, Refusal> {
-        let channels = self.context.links.channels.get()?;
+        let channels = self.channels.get()?;
         let accounts = self.context.cluster.residencies().into_keys();
         let mut identities = Vec::new();
         for account in accounts.filter(|account| channels.info(account.as_str()).is_none()) {
@@ -267,7 +264,7 @@ impl Service {
     /// Returns the account on which to erase an address that no account knows. On a mailbox, its
     /// tombstone also stops imports.
     fn default_account(&self) -> Result<String, Refusal> {
-        let channels = self.context.links.channels.get()?;
+        let channels = self.channels.get()?;
         let accounts = self.context.cluster.residencies().into_keys();
         let accounts = accounts.map(|account| account.as_str().to_owned());
         let is_mailbox = |account: &str| channels.info(account).is_some_and(|info| info.is_email);
@@ -365,7 +362,7 @@ impl Service {
         found: &Match,
         tickets_max: usize,
     ) -> Result<v1::CustomerMatch, Refusal> {
-        let requests = self.context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         let identities = self.spellings_in(found);
         let reads =
             identities.iter().map(|identity| requests.tickets_of(identity, tickets_max + 1));
@@ -407,7 +404,7 @@ impl Service {
         caller: &Principal,
         address: &str,
     ) -> Result<Vec<v1::CustomerMatch>, Refusal> {
-        let requests = self.context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         let mut found = Vec::new();
         for own in self.matches_for(self.identities_for(address).await).await? {
             if own.profile.is_some() || !requests.tickets_of(&own.found_as, 1).await?.is_empty() {
@@ -440,7 +437,7 @@ impl Service {
         if sees_everything(caller) {
             return Ok(true);
         }
-        let requests = self.context.links.customer_requests.get()?;
+        let requests = self.requests.get()?;
         if requests.request_visibility(caller, &found.found_as).await? != RequestVisibility::Visible
         {
             return Ok(false);
@@ -453,7 +450,7 @@ impl Service {
 }
 
 async fn list(
-    service: &Service,
+    service: &Customers,
     request: &v1::ListCustomerMatchesRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListCustomerMatchesResponse, Refusal> {

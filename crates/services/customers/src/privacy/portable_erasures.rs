@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kit::ServiceContext;
-use kit::portable::{
+use interchange::{
     Erasure, Exported, ImportRun, Item, Outcome, Portable, Verdict, add_hashed, page_of,
 };
+use kit::ServiceContext;
 use kit::recovery::erasures::Tombstone;
 use ports::requests::errors::internal;
 use proto_api::v1::Refusal;

@@ -18,16 +18,28 @@ use kit::{Address, Entity as _, Fence, Job, Next, Order, Scan, Stored, Transacti
 use ports::requests::errors::internal;
 use proto_api::v1::{ListConversationsRequest, Refusal};
 
-use crate::Service;
 use crate::history::ended_request;
 use crate::privacy::require_complete;
 use crate::stored::{ErasureJob, Pointer};
+use crate::{AddressForm, Customers};
 
 /// The times of erasures in Unix milliseconds, by the hash of their identity.
 type ErasureTimes = BTreeMap<String, u64>;
 
 /// The job of [`RestoredErasures`].
-pub(crate) struct RestoredEraser(pub(crate) Arc<Service>);
+pub(crate) struct RestoredEraser(pub(crate) Arc<Customers>);
+
+/// Starts a search for these hashes. On an account that has one of the `forms`, an identity can have
+/// been erased under another spelling.
+pub(crate) fn search_for(
+    missing: BTreeSet<String>,
+    forms: BTreeMap<String, AddressForm>,
+) -> IdentitySearch {
+    IdentitySearch::new(missing, move |identity| {
+        let form = forms.get(&identity.account).copied().unwrap_or(AddressForm::CompanyId);
+        form.spellings(&identity.customer)
+    })
+}
 
 #[async_trait::async_trait]
 impl Job for RestoredEraser {
@@ -69,7 +81,7 @@ impl Job for RestoredEraser {
     }
 }
 
-impl Service {
+impl Customers {
     /// Returns the tombstones that are later than what any cell has for their identity.
     async fn lacking(&self, mut tombstones: Vec<Tombstone>) -> Result<Vec<Tombstone>, Refusal> {
         let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
@@ -101,7 +113,7 @@ impl Service {
 
     /// Returns true if an identity has a conversation that its erasure must not reach.
     async fn has_returned(&self, identity: &Address, erased_wall_ms: u64) -> Result<bool, Refusal> {
-        for spelling in self.context.spellings(identity) {
+        for spelling in self.spellings(identity) {
             let open = self.unended(&spelling).await?;
             let (_, ended_ms) = self.subject(spelling).await?;
             let latest_ms = open.iter().map(|found| found.opened_wall_ms).fold(ended_ms, u64::max);
@@ -120,8 +132,7 @@ impl Service {
     ) -> Result<BTreeSet<String>, Refusal> {
         let listed = lacking.iter().map(|tombstone| &tombstone.id);
         let missing = listed.chain(recent.keys()).cloned().collect();
-        let forms = self.context.number_forms();
-        let mut search = IdentitySearch { missing, forms, ..IdentitySearch::default() };
+        let mut search = search_for(missing, self.number_forms());
         self.identify_in_profiles(&mut search).await?;
         self.erase_found(&mut search, recent).await?;
         self.identify_in_open(&mut search).await?;
@@ -150,7 +161,7 @@ impl Service {
                 continue;
             }
             let cell = self.erasure_cell(&identity)?;
-            let job = ErasureJob::of_identity(&identity, "system".to_owned(), &self.context);
+            let job = ErasureJob::of_identity(&identity, "system".to_owned(), self);
             let mut writes = Transaction::default();
             writes.create(&job).use_reserve();
             // A conflict means that an earlier attempt has created the job.

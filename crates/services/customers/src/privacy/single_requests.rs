@@ -15,7 +15,7 @@ use proto_api::v1::{ConversationSummary, Refusal};
 use serde_json::Value;
 
 use crate::model::hash_of;
-use crate::{Service, v1};
+use crate::{Customers, v1};
 
 /// A request that has an address.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ impl RequestMatch {
     }
 }
 
-impl Service {
+impl Customers {
     /// Returns the request that an identity stands for, and the service that owns its ticket.
     pub(crate) async fn request_of(
         &self,

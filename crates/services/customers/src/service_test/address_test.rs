@@ -3,6 +3,8 @@
 use types::version::{FIRST_VERSION, VERSION_11};
 
 use super::*;
+use crate::AddressForm;
+use crate::privacy::restored::search_for;
 
 const GIVEN: &str = "whatsapp-us:+15550100001";
 /// The same address as Meta reports it.
@@ -29,7 +31,7 @@ async fn finalize(fixture: &Fixture) {
 
 /// Returns the ID of the profile that a conversation of an identity gets.
 async fn contact(fixture: &Fixture, text: &str) -> String {
-    let service = crate::Service { context: fixture.context.clone(), crm: Default::default() };
+    let service = crate::Customers { context: fixture.context.clone(), crm: Default::default() };
     let Address { account, customer } = at(text);
     let conversation = engine::ConversationSummary { account, customer, ..Default::default() };
     service.profile_for(&conversation).await.unwrap().id
@@ -100,7 +102,7 @@ async fn text_that_is_no_address_is_neither_added_nor_linked() {
     let added = fixture.add(Role::Admin, &id, identity("mail-de:none", true)).await;
     assert_eq!(added, Err(ErrorReason::FieldInvalid));
 
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     customers.link(&[at("app-us:ann"), at("twilio-us:n/a"), at(GIVEN)]).await.unwrap();
     assert_eq!(fixture.proven("app-us:ann").await, [at(REPORTED)]);
 }
@@ -165,11 +167,8 @@ async fn conversation_of_a_ticket_with_the_former_spelling_joins_the_profile() {
 #[test]
 fn tombstone_finds_its_customer_under_either_spelling() {
     for (erased, stored) in [(GIVEN, REPORTED), (REPORTED, GIVEN)] {
-        let mut search = kit::recovery::erasures::IdentitySearch {
-            missing: [hash_of(&at(erased))].into(),
-            forms: [("whatsapp-us".to_owned(), AddressForm::WhatsApp)].into(),
-            ..Default::default()
-        };
+        let forms = [("whatsapp-us".to_owned(), AddressForm::WhatsApp)].into();
+        let mut search = search_for([hash_of(&at(erased))].into(), forms);
         search.consider(at(stored));
         assert_eq!(Vec::from_iter(search.found.into_values()), [at(erased)]);
     }

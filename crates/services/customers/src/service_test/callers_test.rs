@@ -20,7 +20,7 @@ async fn create(fixture: &Fixture, owner: &str, phone: &str) -> String {
 }
 
 async fn profile_of_caller(fixture: &Fixture) -> String {
-    let service = crate::Service { context: fixture.context.clone(), crm: Default::default() };
+    let service = crate::Customers { context: fixture.context.clone(), crm: Default::default() };
     let Address { account, customer } = at(CALLER);
     let call = engine::ConversationSummary { account, customer, ..Default::default() };
     service.profile_for(&call).await.unwrap().id
@@ -31,7 +31,7 @@ async fn caller_joins_the_profile_with_their_number_without_its_rights() {
     for (owner, phone) in [("app-us:ann", "+44 20 7946-0123"), ("app-us:+442079460123", "")] {
         let fixture = Fixture::new();
         let id = create(&fixture, owner, phone).await;
-        let customers = fixture.context.links.customers.get().unwrap();
+        let customers = &fixture.service;
         assert_eq!(customers.caller_name(&at(CALLER)).await.unwrap(), "Ann");
         assert_eq!(profile_of_caller(&fixture).await, id);
         let found = customers.find(&at(CALLER)).await.unwrap().unwrap();
@@ -50,7 +50,7 @@ async fn shared_number_matches_no_profile() {
 #[tokio::test(start_paused = true)]
 async fn number_that_the_company_has_linked_is_still_not_verified() {
     let fixture = Fixture::new();
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     customers.link(&[at("app-us:ann"), at(CALLER)]).await.unwrap();
     for own in ["app-us:ann", CALLER] {
         assert!(customers.find(&at(own)).await.unwrap().unwrap().verified.is_empty());
@@ -61,7 +61,7 @@ async fn number_that_the_company_has_linked_is_still_not_verified() {
 #[tokio::test(start_paused = true)]
 async fn call_from_the_widget_joins_the_visitors_profile() {
     let fixture = Fixture::new();
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     let chat = conversations().next().unwrap();
     for _ in 0..2 {
         customers.attach(&chat, &at("line-us:chat:0a1b")).await.unwrap();

@@ -87,7 +87,7 @@ async fn crm_call_is_signed_and_has_a_deadline() {
     tokio::time::pause();
     let unanswered = fixture.call(read).await.unwrap();
     assert!(unanswered.configured && !unanswered.error.is_empty());
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     let found = customers.find_with_crm(&at("web-us:ann")).await.unwrap();
     assert_eq!(found.unwrap().level, "gold");
 }

@@ -32,7 +32,7 @@ impl PersonalData for Distant {
 fn add_distant_services(fixture: &Fixture) -> Arc<dyn PersonalData> {
     let service: Arc<dyn PersonalData> = Arc::new(Distant);
     for _ in 0..5 {
-        fixture.context.links.personal_data.lock().push(Arc::downgrade(&service));
+        fixture.context.extensions.personal_data.lock().push(Arc::downgrade(&service));
     }
     service
 }

@@ -55,7 +55,7 @@ async fn sender_that_an_api_key_can_forge_gets_no_orders_and_links_no_address() 
     let customer_id = fixture.id_of("c1-1").await;
     fixture.add(Role::Agent, &customer_id, identity(MAIL, false)).await.unwrap();
     *fixture.others.1.lock() = true;
-    let crm = fixture.context.links.crm.get().unwrap();
+    let crm = &fixture.service;
     assert!(crm.orders(&at(CONVERSATIONS[0])).await.is_err());
     let confirm = ConfirmVerificationCodeRequest {
         request_id: fixture.id(),
@@ -99,7 +99,7 @@ async fn request_of_an_added_identity_does_not_show_the_profile() {
     assert_eq!(refused.reason(), ErrorReason::NotFound);
     let listed = fixture.call_as(Role::Agent, SearchCustomersRequest::default()).await;
     assert!(listed.unwrap().customers.is_empty());
-    let customers = fixture.context.links.customers.get().unwrap();
+    let customers = &fixture.service;
     let profile = customers.find(&at("web-de:bob")).await.unwrap().unwrap();
     assert_eq!(profile.claimed, [at("web-us:accomplice")]);
 

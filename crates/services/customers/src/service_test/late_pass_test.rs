@@ -29,7 +29,7 @@ impl Notes {
             resume: Notify::new(),
         });
         let data = Arc::downgrade(&(notes.clone() as Arc<dyn PersonalData>));
-        fixture.context.links.personal_data.lock().push(data);
+        fixture.context.extensions.personal_data.lock().push(data);
         notes
     }
 }
@@ -116,7 +116,7 @@ async fn erasure_reports_no_success_while_another_job_erases_the_same_person() {
     let notes = Notes::register(&fixture, 0);
     // The first job is in a cell that the account has left.
     let mut writes = Transaction::default();
-    writes.create(&ErasureJob::of_identity(&at(BOB), "system".to_owned(), &fixture.context));
+    writes.create(&ErasureJob::of_identity(&at(BOB), "system".to_owned(), &fixture.service));
     fixture.context.store.commit(2, writes).await.unwrap();
     notes.has_stalled.notified().await;
 

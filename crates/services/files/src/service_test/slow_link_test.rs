@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use kit::Files as _;
 use proto_api::v1::Role;
 use tokio::time::Instant;
 

@@ -20,7 +20,7 @@ use crate::model::{content_hash, parse_blob};
 use crate::storage::local::{CHUNK_BYTES, TRANSFER_AGE_MAX};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Blobs, File, PeerRequest, ReadChunk, WriteChunk};
-use crate::{Attachments, LINK_BYTES_PER_S_MIN};
+use crate::{Files, LINK_BYTES_PER_S_MIN};
 
 pub(crate) const METHOD: &str = ports::requests::methods::FILE_COPIES_METHOD;
 /// The number of copies of each file.
@@ -124,7 +124,7 @@ fn first_of_two_sites(nodes: &[ClusterNode]) -> Option<String> {
     nodes.iter().find(|node| node.role == NodeRole::Regular).map(|node| node.site.clone())
 }
 
-impl Attachments {
+impl Files {
     /// Returns the nodes within a residency that are staying in the cluster. Of the second of two
     /// sites, that is only the node that can be promoted.
     pub(crate) fn nodes_within(&self, residency: &Residency) -> Vec<ClusterNode> {
@@ -382,7 +382,7 @@ pub async fn files_to_copy(context: &ServiceContext) -> Option<u64> {
 }
 
 #[async_trait::async_trait]
-impl PeerHandler for Attachments {
+impl PeerHandler for Files {
     async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
         let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
         let operation = request.operation.ok_or_else(message_malformed)?;

@@ -12,7 +12,7 @@ use prometheus::IntGauge;
 use types::ids::AccountId;
 use types::routing_config::Residency;
 
-use crate::Attachments;
+use crate::Files;
 use crate::stored::File;
 
 const UNDER_REPLICATED: MetricDesc = MetricDesc {
@@ -68,7 +68,7 @@ impl Health {
     }
 }
 
-impl Attachments {
+impl Files {
     pub(crate) fn inputs(&self) -> ReplicationInputs {
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| &config.channel_accounts);
@@ -162,7 +162,7 @@ fn files_have(count: u64) -> String {
     }
 }
 
-impl ProblemSource for Attachments {
+impl ProblemSource for Files {
     fn problems(&self) -> Vec<String> {
         let now = self.inputs();
         let latest = self.health.latest.lock().clone();

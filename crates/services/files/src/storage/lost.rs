@@ -19,14 +19,14 @@ use crate::model::{content_hash, parse_blob};
 use crate::storage::local::path_of;
 use crate::stored::File;
 use crate::stored::peer_request::Operation;
-use crate::{Attachments, v1};
+use crate::{Files, v1};
 
 /// The number of files that one `ListLostFiles` call checks.
 const PAGE_FILES: u32 = 500;
 /// The most files that one `AcceptFileLoss` call takes.
 pub const ACCEPTED_FILES_MAX: usize = 100;
 
-kit::declare_handlers!(|service: &Arc<Attachments>, request, _call| {
+kit::declare_handlers!(|service: &Arc<Files>, request, _call| {
     v1::ListLostFilesRequest => service.list_lost(request).await,
     v1::AcceptFileLossRequest => service.accept_loss(request).await,
 });
@@ -94,7 +94,7 @@ pub async fn missing_paths(
     }
 }
 
-impl Attachments {
+impl Files {
     /// Returns the lost ones among `files`. All nodes are asked, because the records do not name the
     /// node that got a file from a backup.
     async fn select_lost(

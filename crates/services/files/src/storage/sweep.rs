@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use types::routing_config::Residency;
 
-use crate::Attachments;
+use crate::Files;
 use crate::model::parse_blob;
 use crate::storage::copies::{Spread, allows};
 use crate::storage::health::{Finding, ReplicationInputs};
@@ -109,7 +109,7 @@ fn pause_after(sweep: Duration) -> Duration {
     (sweep * PAUSE_FACTOR).clamp(INTERVAL, INTERVAL_MAX)
 }
 
-pub(crate) fn spawn(service: &Arc<Attachments>) {
+pub(crate) fn spawn(service: &Arc<Files>) {
     let weak = Arc::downgrade(service);
     let stop = service.context.stop.clone();
     let clock = service.context.env.timer_clock.clone();
@@ -157,7 +157,7 @@ fn unchecked(error: impl std::fmt::Display) -> String {
 }
 
 #[async_trait::async_trait]
-impl kit::LocalCopies for Attachments {
+impl kit::LocalCopies for Files {
     async fn purge(&self) -> Result<(), String> {
         self.local.count().await.map_err(unchecked)?;
         self.local.wait_for_transfers().await.map_err(unchecked)?;
@@ -174,7 +174,7 @@ impl kit::LocalCopies for Attachments {
     }
 }
 
-impl Attachments {
+impl Files {
     /// Returns true if one of this node's cells has yet to delete an object from the bucket.
     async fn has_objects_to_remove(&self) -> Result<bool, Refusal> {
         let store = &self.context.store;

@@ -111,7 +111,7 @@ impl ServiceContext {
     /// Has `repeater` repeat the endings of a kind. The reference is weak, so the caller keeps it alive.
     pub fn repeats_endings<R: Repeater>(&self, kind: &'static str, repeater: &Arc<R>) {
         let repeater = Arc::downgrade(repeater);
-        self.links.repeaters.lock().insert(kind, repeater);
+        self.extensions.repeaters.lock().insert(kind, repeater);
     }
 }
 

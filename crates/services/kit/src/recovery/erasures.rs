@@ -13,7 +13,7 @@ use ports::requests::shared_records::customer_records::{TOMBSTONE, identity_id};
 use proto_api::v1::Refusal;
 use records::{Order, Scan, Txn};
 
-use crate::{Address, AddressForm, Entity, Store, Transaction};
+use crate::{Address, Entity, Store, Transaction};
 
 /// The kind of the record that `customers` keeps while it erases someone.
 pub const ERASURE_JOB: &str = "customer_erasure";
@@ -82,23 +82,32 @@ impl RestoredErasures {
     }
 }
 
+/// Returns the spellings of an identity's address, under any of which it can have been erased.
+type Spellings = Box<dyn Fn(&Address) -> Vec<String> + Send + Sync>;
+
 /// Finds the identities that have certain hashes.
-#[derive(Debug, Default)]
 pub struct IdentitySearch {
     /// The hashes whose identities are still unknown.
     pub missing: BTreeSet<String>,
     /// The identities that were found, by hash.
     pub found: BTreeMap<String, Address>,
-    /// The accounts whose identities can have been erased under another spelling, with their forms.
-    pub forms: BTreeMap<String, AddressForm>,
+    spellings: Spellings,
 }
 
 impl IdentitySearch {
+    /// Starts a search that tries each of the `spellings` of an identity's address.
+    pub fn new(
+        missing: BTreeSet<String>,
+        spellings: impl Fn(&Address) -> Vec<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { missing, found: BTreeMap::new(), spellings: Box::new(spellings) }
+    }
+
     /// Keeps each spelling of an identity that has one of the missing hashes.
     pub fn consider(&mut self, identity: Address) {
-        let Address { account, customer } = identity;
-        let form = self.forms.get(&account).copied().unwrap_or(AddressForm::CompanyId);
-        for customer in form.spellings(&customer) {
+        let spellings = (self.spellings)(&identity);
+        let account = identity.account;
+        for customer in spellings {
             let hash = identity_id(&account, &customer);
             if self.missing.remove(&hash) {
                 self.found.insert(hash, Address { account: account.clone(), customer });

@@ -64,7 +64,7 @@ impl ServiceContext {
         edit: fn(&mut E, SiteRename<'_>),
         obstacle: fn(&E, &str) -> Option<String>,
     ) {
-        self.links.site_uses.0.lock().push(Box::new(move |records, site| {
+        self.extensions.site_uses.0.lock().push(Box::new(move |records, site| {
             let mut uses = Vec::new();
             for stored in records.all::<E>()? {
                 let mut edited = stored.value.clone();
@@ -75,7 +75,7 @@ impl ServiceContext {
             }
             Ok(uses)
         }));
-        self.links.site_renames.lock().push(Box::new(move |rename, records, writes| {
+        self.extensions.site_renames.lock().push(Box::new(move |rename, records, writes| {
             for stored in records.all::<E>()? {
                 let mut edited = stored.value.clone();
                 edit(&mut edited, rename);
@@ -96,7 +96,7 @@ impl ServiceContext {
     pub fn site_rename_writes(&self, rename: SiteRename<'_>) -> Result<Transaction, Refusal> {
         let records = self.store.local_control();
         let mut writes = Transaction::default();
-        for hook in self.links.site_renames.lock().iter() {
+        for hook in self.extensions.site_renames.lock().iter() {
             hook(rename, &records, &mut writes)?;
         }
         Ok(writes)

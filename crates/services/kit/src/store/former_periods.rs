@@ -72,7 +72,7 @@ impl ServiceContext {
             Some(writes)
         };
         let period = FormerPeriod { kind: E::KIND, days, convert: Arc::new(convert) };
-        self.links.former_periods.lock().push(period);
+        self.extensions.former_periods.lock().push(period);
     }
 
     /// Returns true if all of the control group's records of a kind that [follows
@@ -84,7 +84,7 @@ impl ServiceContext {
     }
 
     fn former_period(&self, kind: &str) -> Option<FormerPeriod> {
-        self.links.former_periods.lock().iter().find(|period| period.kind == kind).cloned()
+        self.extensions.former_periods.lock().iter().find(|period| period.kind == kind).cloned()
     }
 
     /// Returns the days for which 0.3.0 kept a kind that now follows reports, or else 0.
@@ -100,7 +100,7 @@ impl ServiceContext {
 
     /// Returns the writes that convert the next records of the kinds that follow reports.
     fn next_conversions(&self, records: &Snapshot) -> Transaction {
-        let mut periods = self.links.former_periods.lock().clone();
+        let mut periods = self.extensions.former_periods.lock().clone();
         periods.retain(|period| period.days.is_some());
 
         let mut writes = Transaction::default();

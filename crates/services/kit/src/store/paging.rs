@@ -56,7 +56,11 @@ impl Pages<'_> {
         }
     }
 
-    pub(crate) fn next_records(&mut self) -> BoxFuture<'_, Result<Option<QueryResult>, Refusal>> {
+    /// Like [`Self::next_page`], without decoding the records.
+    ///
+    /// # Errors
+    /// Returns a failure to reach the leader.
+    pub fn next_records(&mut self) -> BoxFuture<'_, Result<Option<QueryResult>, Refusal>> {
         Box::pin(async move {
             let Some(scan) = self.remaining.clone() else {
                 return Ok(None);

@@ -12,7 +12,7 @@ use types::ids::{AccountId, MachineVersion};
 use types::routing_config::{Residency, RoutingConfig};
 
 use super::{MemoryCluster, MemoryGroup, MemoryStore};
-use crate::{ClusterView, ServiceContext, Store};
+use crate::{ClusterView, Registry, ServiceContext, Store, Transaction};
 
 impl MemoryGroup {
     /// Takes the quorum away or restores it. Without one, only local reads work.
@@ -30,6 +30,11 @@ impl MemoryGroup {
         let mut records = self.records.lock();
         assert!(records.apply(txn, Time::default()).is_ok());
         self.revision.send_replace(records.revision());
+    }
+
+    /// Commits a transaction at once, whatever the quota, for a test that arranges records.
+    pub fn commit(&self, writes: Transaction) {
+        self.apply(&Txn { quota_bytes: u64::MAX, ..writes.txn });
     }
 
     /// Returns the group's state, as a backup captures it.
@@ -141,7 +146,8 @@ pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceConte
     });
     ServiceContext {
         store: Store::new(memory, first.keyring.clone(), first.config.clone(), &first.env),
-        links: crate::Links::default(),
+        extensions: crate::Extensions::default(),
+        privacy: crate::LateBound::default(),
         peers: Arc::new(OutgoingPeers(first.peers.clone())),
         node_name: "iad-n1".to_owned(),
         site: "iad".to_owned(),
@@ -149,6 +155,29 @@ pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceConte
         stop: tokio_util::sync::CancellationToken::new(),
         ..first.clone()
     }
+}
+
+/// Registers a service that the service under test depends on, and returns what `register` returns.
+///
+/// The neighbor serves its RPCs and its handle, but does nothing by itself: it has no routes, workers,
+/// jobs or background tasks. It also stays out of the node's extensions and problems.
+pub fn as_neighbor<T>(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    register: impl FnOnce(&ServiceContext, &mut Registry) -> T,
+) -> T {
+    let context = ServiceContext {
+        extensions: crate::Extensions::default(),
+        problems: ports::Problems::default(),
+        stop: tokio_util::sync::CancellationToken::new(),
+        ..context.clone()
+    };
+    context.stop.cancel();
+
+    let mut own = Registry::default();
+    let neighbor = register(&context, &mut own);
+    registry.methods.extend(&own.methods);
+    neighbor
 }
 
 /// A record that only takes space.
@@ -167,7 +196,7 @@ pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
     for padding_bytes in [64 * 1024, 1024, 0] {
         loop {
             let replica = store.replica(group);
-            let mut writes = crate::Transaction::default();
+            let mut writes = Transaction::default();
             writes.use_headroom(headroom).put(&Filler {
                 number: replica.map_or(0, |replica| replica.records().revision()),
                 padding: vec![0; padding_bytes],
@@ -184,7 +213,7 @@ pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
 /// # Panics
 /// Panics if the control group has no quorum.
 pub async fn leave_room_for_staff_only(store: &Store, cell: u32) {
-    let mut writes = crate::Transaction::default();
+    let mut writes = Transaction::default();
     writes.put(&ports::requests::disk_room::DiskRoom {
         cell,
         capacity_bytes: 1 << 30,
@@ -209,7 +238,7 @@ pub async fn put_with_former_period<E: crate::Entity>(
     entity: &E,
     edit: impl FnOnce(&mut records::Record),
 ) {
-    let mut writes = crate::Transaction::default();
+    let mut writes = Transaction::default();
     writes.put(entity);
     edit(&mut writes.txn.puts[0]);
     assert!(store.commit(group, writes).await.is_ok());
@@ -220,7 +249,7 @@ pub async fn put_with_former_period<E: crate::Entity>(
 /// # Panics
 /// Panics if the control group has no quorum.
 pub async fn set_retention(store: &Store, periods: &crate::Retention) {
-    let mut writes = crate::Transaction::default();
+    let mut writes = Transaction::default();
     writes.put(periods);
     assert!(store.commit(crate::CONTROL_GROUP, writes).await.is_ok());
 }

@@ -274,14 +274,14 @@ mod tests {
 
     #[tokio::test]
     async fn old_ticket_has_the_size_and_the_timeline_of_a_worked_one() {
-        let mut context =
-            testing::context(platform::memory::env(1), platform::config::Config::default()).0;
+        let (mut context, memory) =
+            testing::context(platform::memory::env(1), platform::config::Config::default());
         let routing = codec::routing_toml::parse(ROUTING_CONFIG).unwrap();
         let cluster = testing::MemoryCluster::default();
         *cluster.routing.lock() = Some(Arc::new(routing));
         context.cluster = Arc::new(cluster);
         let mut registry = Registry::default();
-        tickets::register(&context, &mut registry, Arc::new(Agents));
+        tickets::testing::Neighbors::start(&context, &mut registry, &memory, Arc::new(Agents));
         let numbers = RECENT..RECENT + 64;
         let mut generator = Generator::new(&context, 1, numbers.clone(), 20_000 * DAY_MS).unwrap();
         let batch = generator.batch(numbers).unwrap();

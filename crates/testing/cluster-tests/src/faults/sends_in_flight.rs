@@ -8,12 +8,13 @@ use channel_adapter::{
     Accepted, Adapter, AdapterFactory, AdapterSpec, Capabilities, Event, InboundMessage,
     OptionError, Options, OutboundMessage, Polled, ProviderError, SendLimits,
 };
+use channels::OutboxMessage;
 use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::api::{
     DrainRequest, DrainTarget, ListConversationsRequest, RemoveNodeRequest, drain_target,
 };
 use client::{AgentLogin, AgentSession, Client};
-use kit::{Address, OutboxMessage, Transaction};
+use kit::{Address, Transaction};
 use platform::Env;
 use server::dev::{DevCluster, DevOptions, dev_with};
 use tokio::sync::watch;
@@ -173,7 +174,8 @@ impl InFlight {
 
     /// Adds the message `THREAD/SEQUENCE` to each of these threads of the leader's account.
     async fn enqueue(&self, threads: std::ops::Range<usize>, sequence: u32) {
-        let context = self.dev.nodes()[LEADER].service_context();
+        let node = &self.dev.nodes()[LEADER];
+        let context = node.service_context();
         let mut writes = Transaction::default();
         for thread in threads {
             let customer =
@@ -186,7 +188,7 @@ impl InFlight {
                 text: format!("{thread}/{sequence}"),
                 ..OutboxMessage::default()
             };
-            context.links.channels.get().unwrap().enqueue(&mut writes, &message);
+            node.channels().enqueue(&mut writes, &message);
         }
         context.store.commit(1, writes).await.unwrap().unwrap();
     }

@@ -65,7 +65,7 @@ impl Data {
         let id: types::ids::ConversationId = archived.parse().unwrap();
         let archive = node.cells().get(id.cell).unwrap().archive.clone();
         until("it is archived", async || (!is_in_state(&archive, id)).then_some(())).await;
-        let files = node.service_context().links.files.get().unwrap();
+        let files = node.files();
         let file = files.put(&owner(), "receipt.txt", name.to_owned().into()).await.unwrap().id;
         Self { archived, open: open_conversation_as(&admin, name).await, file }
     }
@@ -78,7 +78,7 @@ impl Data {
         admin.customer().send(message(&self.open, &text, &text)).await.unwrap();
         let transcript = texts(&admin, &self.open).await;
         assert!(transcript[0] == "hello" && transcript.contains(&text), "{transcript:?}");
-        let files = node.service_context().links.files.get().unwrap();
+        let files = node.files();
         files.get(&owner(), &self.file).await.unwrap();
     }
 }

@@ -27,7 +27,7 @@ fn owner() -> Address {
 
 /// Stores a file for each number, and returns their IDs.
 async fn store_files(node: &Node, numbers: std::ops::Range<u32>) -> Vec<String> {
-    let files = node.service_context().links.files.get().unwrap();
+    let files = node.files();
     let mut ids = Vec::new();
     for number in numbers {
         let content = format!("receipt {number}").into();
@@ -38,7 +38,7 @@ async fn store_files(node: &Node, numbers: std::ops::Range<u32>) -> Vec<String> 
 
 /// Reads files, and returns the reason of each failure.
 async fn failures(node: &Node, ids: &[String]) -> Vec<ErrorReason> {
-    let files = node.service_context().links.files.get().unwrap();
+    let files = node.files();
     let mut reasons = Vec::new();
     for id in ids {
         reasons.extend(files.get(&owner(), id).await.err().map(|refused| refused.reason()));

@@ -8,7 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use kit::{FILE_BYTES_MAX, HOUR_MS};
+use files::FILE_BYTES_MAX;
+use kit::HOUR_MS;
 use ports::requests::budget::CustomerBudget;
 
 /// The requests that one sender may start in an hour.

@@ -22,7 +22,7 @@ use crate::inbound::trail::{Fate, InboundLine};
 use crate::model::identity;
 use crate::outbound::reports::REASON_BYTES_MAX;
 use crate::outbound::rules::RETRY;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, Incoming, SuspendedBody};
 use crate::v1::{SuspendedMessage, SuspensionCause};
@@ -32,7 +32,7 @@ const RELEASE_RETRY: RetryPolicy = RETRY.with_attempts(8);
 /// The releases of one cell that run at the same time. Each can have a whole mail in memory.
 const RELEASES_IN_FLIGHT: usize = 4;
 
-impl Service {
+impl Channels {
     /// Returns a file's bytes, or `None` if there is no such file.
     pub(crate) async fn file_bytes(
         &self,
@@ -42,8 +42,7 @@ impl Service {
         if id.is_empty() {
             return Ok(None);
         }
-        let files = self.context.links.files.get()?;
-        match files.get(owner, id).await {
+        match self.files.get(owner, id).await {
             Ok((_, bytes)) => Ok(Some(bytes)),
             Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
             Err(refused) => Err(refused),
@@ -121,7 +120,7 @@ impl Service {
     }
 }
 
-pub(crate) struct ReleaseJob(pub(crate) Arc<Service>);
+pub(crate) struct ReleaseJob(pub(crate) Arc<Channels>);
 
 #[async_trait::async_trait]
 impl Job for ReleaseJob {

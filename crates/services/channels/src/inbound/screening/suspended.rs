@@ -28,7 +28,7 @@ use crate::inbound::senders::form_user;
 use crate::inbound::trail::Fate;
 use crate::model::{hash, identity, suspended_prefix};
 use crate::outbound::reports::REASON_BYTES_MAX;
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{DedupMarker, Download, Incoming, SuspendedBody};
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
 
@@ -46,7 +46,7 @@ const UNLISTED_ADVICE: &str = "Other mail still arrives. Delete or release suspe
     make room. Then look in the mailbox for requests that have arrived since the time of this \
     entry and have no ticket. To have one read again, move it to another folder and back.";
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::ListSuspendedMessagesRequest => list(service, request, call).await,
     v1::GetSuspendedMessageRequest => get(service, request, call).await,
     v1::ReleaseSuspendedMessageRequest => release(service, request, call).await,
@@ -68,7 +68,7 @@ pub(crate) fn to_cause(cause: channel_adapter::SuspensionCause) -> SuspensionCau
     }
 }
 
-impl Service {
+impl Channels {
     /// Reads suspended data as a request, or returns `None` if it has no usable sender.
     pub(crate) async fn read_suspended(
         &self,
@@ -287,9 +287,8 @@ impl Service {
             if !has_room {
                 return Err(no_room());
             }
-            let files = self.context.links.files.get()?;
             let owner = identity(account, &entry.sender);
-            match files.put_inbound(&owner, ORIGINAL_NAME, data.raw.clone(), true).await {
+            match self.files.put_inbound(&owner, ORIGINAL_NAME, data.raw.clone(), true).await {
                 Ok(file) => file_id = file.id,
                 Err(refused) if is_transient(&refused) && data.reference.is_empty() => {
                     return Err(refused);
@@ -428,7 +427,7 @@ impl SuspendedBody {
 }
 
 async fn list(
-    service: &Service,
+    service: &Channels,
     request: &v1::ListSuspendedMessagesRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListSuspendedMessagesResponse, Refusal> {
@@ -454,7 +453,7 @@ async fn list(
 }
 
 /// Returns the cell that an entry's ID names.
-fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
+fn cell_of(service: &Channels, id: &str) -> Result<u32, Refusal> {
     let cell = id.split_once('-').and_then(|(cell, _)| cell.parse().ok());
     let cell =
         cell.filter(|cell| *cell != CONTROL_GROUP && !service.context.store.lacks_cell(*cell));
@@ -463,7 +462,7 @@ fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
 
 /// Returns a message that is still suspended, if the caller may see it.
 async fn visible(
-    service: &Service,
+    service: &Channels,
     id: &str,
     call: &ForwardCall,
 ) -> Result<Stored<SuspendedBody>, Refusal> {
@@ -477,7 +476,7 @@ async fn visible(
 }
 
 async fn get(
-    service: &Service,
+    service: &Channels,
     request: &v1::GetSuspendedMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetSuspendedMessageResponse, Refusal> {
@@ -489,7 +488,7 @@ async fn get(
 }
 
 async fn release(
-    service: &Service,
+    service: &Channels,
     request: &v1::ReleaseSuspendedMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::ReleaseSuspendedMessageResponse, Refusal> {
@@ -516,7 +515,7 @@ async fn release(
 }
 
 async fn delete(
-    service: &Service,
+    service: &Channels,
     request: &v1::DeleteSuspendedMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteSuspendedMessageResponse, Refusal> {

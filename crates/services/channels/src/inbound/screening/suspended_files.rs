@@ -12,7 +12,7 @@ use proto_api::v1::Refusal;
 use tokio::time::{Instant, sleep};
 
 use crate::inbound::files::{FileFailure, delay_remark, refusal_remark};
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{FileReference, SuspendedBody};
 
 /// The index key of the suspended messages that have files at their messenger.
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const FILE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fetches the files in the cells that this node leads, and reports those that remain. Never returns.
-pub(crate) async fn run(service: Arc<Service>) {
+pub(crate) async fn run(service: Arc<Channels>) {
     let context = &service.context;
     loop {
         sleep(INTERVAL).await;
@@ -52,7 +52,7 @@ pub(crate) async fn run(service: Arc<Service>) {
     }
 }
 
-impl Service {
+impl Channels {
     /// Tries each remote file of a cell once. Returns false if some have no room.
     async fn fetch_while_there_is_room(&self, cell: u32) -> Result<bool, Refusal> {
         let scan = Scan { limit: 20, ..Scan::index_key(SuspendedBody::KIND, INDEX_KEY) };

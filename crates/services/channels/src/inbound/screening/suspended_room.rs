@@ -9,7 +9,7 @@ use ports::requests::disk_room::headroom_step_bytes;
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Refusal};
 
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::SuspendedBody;
 use crate::v1::SuspendedMessage;
 
@@ -53,7 +53,7 @@ pub(crate) fn no_room() -> Refusal {
     refusal(ErrorReason::RecordQuotaExceeded, message)
 }
 
-impl Service {
+impl Channels {
     /// Returns the bytes that those records may use: an eighth of a cell's quota, and at most 1 GiB.
     pub(crate) fn suspended_quota_bytes(&self, cell: u32) -> u64 {
         headroom_step_bytes(self.context.store.quota_bytes(cell))

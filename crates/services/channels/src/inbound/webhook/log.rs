@@ -15,7 +15,7 @@ use crate::accounts::diagnosis::has_result;
 use crate::inbound::webhook::state::{
     RECHECK_INTERVAL_MS, latest_check, latest_message_ms, summarize,
 };
-use crate::service::Service;
+use crate::service::Channels;
 use crate::stored::{Account, SetupCheck, WebhookLog};
 use crate::v1::{ChannelCheck, CheckResult, CheckSubject, ProblemCause, ProviderProblem};
 
@@ -73,7 +73,7 @@ pub(crate) fn replace_log(logs: &mut Vec<WebhookLog>, newer: WebhookLog) {
     logs.sort_by(|one, other| one.node.cmp(&other.node));
 }
 
-impl Service {
+impl Channels {
     /// Changes this node's log, which continues from its record after a restart.
     pub(crate) fn note_webhook(&self, account: &str, change: impl FnOnce(&mut WebhookLog)) {
         let recorded = || {

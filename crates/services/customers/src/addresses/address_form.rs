@@ -1,7 +1,7 @@
 //! The one form of the addresses of each kind of channel.
 //!
 //! A form is the spelling in which the channel's provider reports a sender, so an address that a
-//! person or a program gives meets the customer's own messages. [`crate::identities`] applies the
+//! person or a program gives meets the customer's own messages. `identities` applies the
 //! forms to accounts.
 //!
 //! Invariant: the account decides what an address is. Only the IDs of [`AddressForm::CompanyId`] are
@@ -14,7 +14,7 @@ use platform::outbound::phone::{self, Plans, Tariff};
 use ports::requests::normalize;
 
 use crate::ChannelInfo;
-use crate::mail_fields::is_address;
+use crate::email_address::is_address;
 
 /// What Twilio puts before an address on WhatsApp.
 pub const TWILIO_WHATSAPP: &str = "whatsapp:";

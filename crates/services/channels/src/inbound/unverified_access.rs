@@ -3,7 +3,7 @@
 //! Such a conversation does not count as verified, whatever it was opened with. The record has no
 //! personal data, and is stored in the conversation's cell.
 
-use crate::ServiceContext;
+use kit::ServiceContext;
 
 /// Exists once a conversation was entered without proof of identity, such as by mail or by a link.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -15,7 +15,7 @@ pub struct UnverifiedAccess {
     expiry: u64,
 }
 
-crate::entity!(|marker| UnverifiedAccess {
+kit::entity!(|marker| UnverifiedAccess {
     kind: "identity_doubt",
     reserved: true,
     id: marker.id.clone(),

@@ -1,37 +1,38 @@
 //! Gives an address on an account its one [form](AddressForm).
 //!
 //! The identity of a ticket or a conversation never changes, and tombstones, opt-outs and blocks have
-//! only a hash of it. A lookup of those therefore tries each of [`ServiceContext::spellings`].
+//! only a hash of it. A lookup of those therefore tries each of [`Customers::spellings`].
 //!
 //! Invariant: a number keeps its spelling until format 11 is finalized, because an older node would
 //! not find it under another.
 
 use std::collections::BTreeMap;
 
+use kit::Address;
 use ports::requests::errors::field_invalid;
 use ports::requests::{normalize, validate};
 use proto_api::v1::Refusal;
 use types::version::VERSION_11;
 
-use crate::{Address, AddressForm, ServiceContext};
+use crate::{AddressForm, Customers};
 
 fn on_account(account: &str, customer: String) -> Address {
     Address { account: account.to_owned(), customer }
 }
 
-impl ServiceContext {
+impl Customers {
     /// Returns the form of an account's addresses, from the local replica.
     pub fn address_form(&self, account: &str) -> AddressForm {
-        if self.is_phone_line(account) {
+        if self.context.is_phone_line(account) {
             return AddressForm::Phone;
         }
-        let channel = self.links.channels.get().ok().and_then(|channels| channels.info(account));
+        let channel = self.channels.get().ok().and_then(|channels| channels.info(account));
         channel.as_ref().map_or(AddressForm::CompanyId, AddressForm::of)
     }
 
     /// Returns the form of each account whose addresses are phone numbers.
     pub fn number_forms(&self) -> BTreeMap<String, AddressForm> {
-        let routing = self.cluster.routing_config();
+        let routing = self.context.cluster.routing_config();
         let accounts = routing.iter().flat_map(|routing| routing.channel_accounts.keys());
         let forms = accounts.map(|id| (id.to_string(), self.address_form(id.as_str())));
         forms.filter(|(_, form)| form.has_numbers()).collect()
@@ -39,7 +40,7 @@ impl ServiceContext {
 
     /// Returns true if new identities get the form of their account.
     pub fn converts_addresses(&self) -> bool {
-        self.cluster.cluster_version() >= VERSION_11
+        self.context.cluster.cluster_version() >= VERSION_11
     }
 
     /// Converts an address that a caller wants to store or to write to.
@@ -57,7 +58,7 @@ impl ServiceContext {
         let as_given = normalize::customer(&form.as_seen(given));
         validate::customer_id(&as_given)?;
 
-        let parsed = form.parse(&self.env.compute, given).await;
+        let parsed = form.parse(&self.context.env.compute, given).await;
         let parsed = parsed.map_err(|problem| field_invalid(field, problem))?;
         Ok(on_account(account, if self.converts_addresses() { parsed } else { as_given }))
     }
@@ -69,7 +70,7 @@ impl ServiceContext {
         } else {
             AddressForm::CompanyId
         };
-        on_account(account, form.convert(&self.env.compute, given).await)
+        on_account(account, form.convert(&self.context.env.compute, given).await)
     }
 
     /// Like [`Self::identity`], for an address that is stored or comes from a provider.

@@ -12,13 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use kit::{Address, Entity, Store, Transaction, contended, require};
 use ports::requests::errors::{is_permanent, is_transient, quorum_lost};
 use proto_api::v1::{ErrorReason, Refusal};
 use records::limits::TXN_BYTES_MAX;
 use records::{Order, Scan};
 use serde::{Deserialize, Serialize};
-
-use crate::{Address, Entity, Store, Transaction, contended, require};
 
 /// The records in a page of [`page_of`].
 const PAGE_RECORDS: u32 = 500;
