@@ -14,7 +14,7 @@ use proto_api::v1::Attachment;
 
 use crate::stored::{self, Account, Health, Queued};
 use crate::v1::{ChannelHealth, ChannelSettings};
-use crate::{ChannelInfo, MessageFile, OutboxMail, OutboxMessage, Purpose};
+use crate::{ChannelInfo, Channels, MessageFile, OutboxMail, OutboxMessage, Purpose};
 
 /// The option that makes an account a mailbox.
 const MAILBOX_OPTION: &str = "mailbox";

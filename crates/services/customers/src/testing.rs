@@ -5,10 +5,10 @@ use std::sync::Arc;
 use kit::testing::{MemoryStore, as_neighbor};
 use kit::{Address, Registry, ServiceContext, Snapshot, Transaction};
 
-use crate::CustomerProfile;
 use crate::directory::pointer_to;
 use crate::model::{hash_of, profile_id};
 use crate::stored::{Details, Pointer, Profile};
+use crate::{CustomerProfile, Customers};
 
 /// Registers the service [as a neighbor](as_neighbor).
 pub fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Customers> {

@@ -7,8 +7,8 @@ use kit::testing::{MemoryStore, as_neighbor};
 use kit::{Registry, ServiceContext, Snapshot};
 use proto_api::v1::Principal;
 
-use crate::AssetKind;
 use crate::stored::{File, Grant};
+use crate::{AssetKind, Files};
 
 /// The start of a PNG file, which is enough to be stored as an image.
 pub const PNG: &[u8] = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR";
