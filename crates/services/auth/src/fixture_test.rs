@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use channels::testing::Neighbors;
 use kit::Registry;
 use kit::testing::MemoryAuditLog;
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ pub(crate) const PASSWORD: &str = "correct horse";
 
 pub(crate) struct Node {
     node: TestNode,
+    pub(crate) lower: Neighbors,
     pub(crate) audit: Arc<MemoryAuditLog>,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) is_leaving: Arc<AtomicBool>,
@@ -68,26 +70,35 @@ impl Node {
         let routing = Routing::default();
         let is_leaving = Arc::new(AtomicBool::new(false));
         node.serve_engine(&[declare_routing], routing.clone());
+        let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory);
         let flag = is_leaving.clone();
         let deps = AuthDeps {
             audit: audit.clone(),
+            customers: lower.customers.clone(),
+            channels: lower.channels.clone(),
             is_staying: Arc::new(move || !flag.load(Ordering::Relaxed)),
             has_format_11: Arc::new(|| true),
             dev_credentials,
         };
         let authenticator = crate::register(&node.context, &mut node.registry, deps).await.unwrap();
-        Self { node, audit, authenticator, is_leaving, routing, address: Mutex::default() }
+        Self { node, lower, audit, authenticator, is_leaving, routing, address: Mutex::default() }
+    }
+
+    fn deps(&self) -> AuthDeps {
+        AuthDeps {
+            audit: self.audit.clone(),
+            customers: self.lower.customers.clone(),
+            channels: self.lower.channels.clone(),
+            is_staying: Arc::new(|| true),
+            has_format_11: Arc::new(|| true),
+            dev_credentials: false,
+        }
     }
 
     /// Restarts the service, which then shares only the records with its earlier self, as another
     /// node does.
     pub(crate) async fn restart(&mut self) {
-        let deps = AuthDeps {
-            audit: self.audit.clone(),
-            is_staying: Arc::new(|| true),
-            has_format_11: Arc::new(|| true),
-            dev_credentials: false,
-        };
+        let deps = self.deps();
         self.node.registry = Registry::default();
         self.authenticator =
             crate::register(&self.node.context, &mut self.node.registry, deps).await.unwrap();
@@ -97,12 +108,7 @@ impl Node {
     pub(crate) fn auth(&self) -> Auth {
         Auth {
             context: self.context.clone(),
-            deps: AuthDeps {
-                audit: self.audit.clone(),
-                is_staying: Arc::new(|| true),
-                has_format_11: Arc::new(|| true),
-                dev_credentials: false,
-            },
+            deps: self.deps(),
             hasher: password::Hasher::new(&self.context.env),
             throttle: throttle::SignInThrottle::new(0),
             provider: None,

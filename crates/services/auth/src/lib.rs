@@ -30,6 +30,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use channels::Channels;
+use customers::Customers;
 use kit::{CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceContext, Snapshot, Stored};
 use ports::requests::errors::{RefusalExt as _, refusal};
 use ports::requests::limits::RETRY_QUORUM_MS;
@@ -57,6 +59,10 @@ const LEADER_WAIT: Duration = Duration::from_secs(1);
 pub struct AuthDeps {
     /// Records sign-ins.
     pub audit: Arc<dyn AuditLog>,
+    /// Knows the addresses of visitors, and links their identities.
+    pub customers: Arc<Customers>,
+    /// Sends mail to staff.
+    pub channels: Arc<Channels>,
     /// True to accept [`DEV_TOKEN`], as a token and as the password of sample users. No
     /// configuration key sets this.
     pub dev_credentials: bool,
@@ -66,8 +72,8 @@ pub struct AuthDeps {
     pub has_format_11: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// The service's state on one node.
-struct Auth {
+/// The service's state on one node. It verifies credentials as a [`ports::Authenticator`].
+pub struct Auth {
     context: ServiceContext,
     deps: AuthDeps,
     hasher: password::Hasher,
@@ -78,7 +84,7 @@ struct Auth {
     logouts: visitors::logout::Logouts,
 }
 
-/// Adds the service to a node, and returns the verifier for its tokens.
+/// Adds the service to a node.
 ///
 /// # Errors
 /// Fails if the `oidc` configuration is invalid.
@@ -86,8 +92,7 @@ pub async fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     deps: AuthDeps,
-) -> io::Result<Arc<dyn ports::Authenticator>> {
-    kit::use_links!(registry, context.links, [channels, customers]);
+) -> io::Result<Arc<Auth>> {
     staff::directory::declare_sites(context);
     let oidc = context.config.borrow().oidc.clone();
     let auth = Arc::new(Auth {
@@ -99,10 +104,8 @@ pub async fn register(
         changes: watch::Sender::new(0),
         logouts: visitors::logout::Logouts::new(),
     });
-    let issuer: Arc<dyn kit::VisitorTokens> = auth.clone();
-    context.links.visitor_tokens.set(&issuer);
-    let people: Arc<dyn kit::People> = auth.clone();
-    context.links.people.set(&people);
+    let issuer: Arc<dyn channels::VisitorTokens> = auth.clone();
+    auth.deps.channels.visitor_tokens.set(&issuer);
     let confirmer: Arc<dyn kit::PeerHandler> = auth.clone();
     context.peers.serve(staff::confirmation::METHOD, &confirmer);
     context.repeats_endings(staff::restored::ACCESS, &auth);

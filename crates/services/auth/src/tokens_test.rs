@@ -1,10 +1,7 @@
 //! Tests of signed tokens and of customer identity.
 
-use std::sync::Arc;
-
-use kit::testing::MemoryChannels;
+use channels::ChannelInfo;
 use kit::token::TokenPurpose;
-use kit::{ChannelInfo, Channels};
 use proto_api::v1::ErrorReason::{FieldInvalid, TokenExpired, Unauthenticated};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
@@ -58,7 +55,7 @@ pub(crate) fn identity(claims: &Value) -> String {
 async fn token_from_a_resume_link_names_its_conversation_and_cannot_be_renewed() {
     let node = Node::start(1, false).await;
     let customer = kit::Address { account: "web".into(), customer: "ann".into() };
-    let issuer = node.context.links.visitor_tokens.get().unwrap();
+    let issuer = node.lower.channels.visitor_tokens.get().unwrap();
     let (token, _) = issuer.issue(&customer, "c1-7").unwrap();
     let principal = node.authenticator.authenticate(&token).unwrap();
     assert_eq!(principal.conversation_id, "c1-7");
@@ -116,10 +113,7 @@ async fn only_an_anonymous_token_of_the_same_account_is_renewed() {
 #[tokio::test]
 async fn mailbox_has_no_visitors() {
     let node = node_with_identity_secret().await;
-    let channels = Arc::new(MemoryChannels::default());
-    let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
-    channels.accounts.lock().insert("web".to_owned(), mailbox);
-    node.context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
+    node.lower.add_account("web", ChannelInfo { is_email: true, ..ChannelInfo::default() });
     let signed = identity(&json!({"sub": "jo@example.com", "exp": 4e9}));
     for identity_jwt in ["", signed.as_str()] {
         assert_eq!(reason(visit(&node, "web", identity_jwt, "").await), Some(FieldInvalid));

@@ -15,8 +15,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use channels::VisitorTokens;
 use kit::block_list::ANONYMOUS_PREFIX;
-use kit::{Address, DAY_MS, SealedValue, Stored, VisitorTokens};
+use kit::{Address, DAY_MS, SealedValue, Stored};
 use ports::requests::errors::{field_invalid, refusal, unauthenticated};
 use ports::requests::{normalize, validate};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, Role};
@@ -123,7 +124,7 @@ async fn create(
 ) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
     let address = ports::requests::network::client_network(call);
     // The transcript of a mail thread has the private answers of third parties.
-    let channel = auth.context.links.channels.get().ok().and_then(|all| all.info(&request.account));
+    let channel = auth.deps.channels.info(&request.account);
     if channel.is_some_and(|channel| channel.is_email) {
         return Err(field_invalid("account", "is a mailbox, which has no visitors"));
     }
@@ -141,7 +142,8 @@ async fn create(
             let (mut identity, secret) = verify_identity(auth, request).await?;
             expires_wall_ms = expires_wall_ms.min(jwt::wall_ms(identity.exp));
             let others = identity.identities.take().unwrap_or_default();
-            identity.sub = auth.context.identity(&request.account, &identity.sub).await.customer;
+            let stored = auth.deps.customers.identity(&request.account, &identity.sub).await;
+            identity.sub = stored.customer;
             let visitor = verified_visitor(&request.account, identity)?;
             link_identities(auth, &visitor, others).await?;
             let lifetime_ms = expires_wall_ms.saturating_sub(now_ms);
@@ -178,7 +180,7 @@ async fn link_identities(
         .chain(others)
         .map(|(account, customer)| Address { account, customer })
         .collect();
-    let link = async { auth.context.links.customers.get()?.link(&identities).await };
+    let link = auth.deps.customers.link(&identities);
     match tokio::time::timeout(LINK_TIMEOUT, link).await {
         Ok(Ok(())) => {}
         Ok(Err(refused)) if refused.reason() == ErrorReason::FieldInvalid => return Err(refused),

@@ -9,11 +9,12 @@
 
 use std::sync::Arc;
 
+use channels::{OutboxMail, OutboxMessage};
 use kit::token::{ScopedPurpose, TokenPurpose};
 use kit::wording::locales;
 use kit::{
-    Address, CONTROL_GROUP, Credential, DAY_MS, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
-    Stored, Transaction, not_allowed, truncate,
+    Address, CONTROL_GROUP, Credential, DAY_MS, HOUR_MS, MINUTE_MS, Stored, Transaction,
+    not_allowed, truncate,
 };
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
@@ -120,8 +121,8 @@ async fn user_of(auth: &Auth, token: &str) -> Result<Stored<User>, Refusal> {
 
 /// Returns the mailbox that can send mail to staff now.
 fn working_mailbox(auth: &Auth) -> Option<String> {
-    let channels = auth.context.links.channels.get().ok()?;
-    let account = auth.context.staff_mailbox(&*channels)?;
+    let channels = &auth.deps.channels;
+    let account = channels.staff_mailbox()?;
     channels.info(&account).is_some_and(|info| !info.is_down).then_some(account)
 }
 

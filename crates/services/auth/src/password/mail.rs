@@ -5,11 +5,9 @@
 
 use std::sync::Arc;
 
+use channels::{OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX};
 use kit::wording::locales;
-use kit::{
-    Address, DAY_MS, Job, Next, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored,
-    Transaction, not_allowed,
-};
+use kit::{Address, DAY_MS, Job, Next, Stored, Transaction, not_allowed};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
@@ -58,7 +56,7 @@ pub(crate) async fn enqueue(
         ..content
     };
     let mut transaction = Transaction::default();
-    auth.context.links.channels.get()?.enqueue(&mut transaction, &message);
+    auth.deps.channels.enqueue(&mut transaction, &message);
     let store = &auth.context.store;
     let Some(Requested { call, request_id }) = request else {
         return store.commit(cell, transaction).await.map(drop);
@@ -99,8 +97,8 @@ pub(crate) fn announcement(
 
 async fn announce(auth: &Auth, notice: &PasswordNotice) -> Result<(), Refusal> {
     let context = &auth.context;
-    let channels = context.links.channels.get()?;
-    let Some(account) = context.staff_mailbox(&*channels) else {
+    let channels = &auth.deps.channels;
+    let Some(account) = channels.staff_mailbox() else {
         // An admin can remove the mailbox from the routing configuration, and add it again.
         let is_removed = context.cluster.residencies().keys().any(|account| {
             channels.info(account.as_str()).is_some_and(|info| info.sends_staff_mail)

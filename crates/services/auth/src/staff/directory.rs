@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kit::{
-    CONTROL_GROUP, Entity as _, People, Scan, ServiceContext, StaffDirectory, StaffUser,
-    retry_on_conflict,
+    CONTROL_GROUP, Entity as _, Scan, ServiceContext, StaffDirectory, StaffUser, retry_on_conflict,
 };
 use proto_api::v1::{Principal, Refusal, Role};
 
@@ -120,11 +119,14 @@ impl Auth {
         let found = self.context.store.find::<User>(CONTROL_GROUP, &key).await?;
         Ok(found.map(|user| user.value.name))
     }
-}
 
-#[async_trait::async_trait]
-impl People for Auth {
-    async fn import(&self, email: &str, display_name: &str) -> Result<String, Refusal> {
+    /// Returns the name of the user who has this address. If there is none, it adds a person who
+    /// cannot sign in until an admin invites them. Without a valid address, it matches imported
+    /// people by their name for display. This is idempotent, and sends nothing.
+    ///
+    /// # Errors
+    /// Returns a failure to reach the control group's leader.
+    pub async fn import_person(&self, email: &str, display_name: &str) -> Result<String, Refusal> {
         let email = people::parse_email(email).unwrap_or_default();
         let mut display_name = people::display_name(display_name, &email);
         let stem = people::name_stem(if email.is_empty() { &display_name } else { &email });
@@ -153,7 +155,8 @@ impl People for Auth {
         })
     }
 
-    fn everyone(&self) -> Result<Vec<StaffUser>, Refusal> {
+    /// Returns all users with their addresses, sorted by name, from the local replica.
+    pub fn everyone(&self) -> Result<Vec<StaffUser>, Refusal> {
         let users = self.context.store.local_control().all::<User>()?.into_iter();
         Ok(users.map(|user| describe(&self.context, user.value)).collect())
     }

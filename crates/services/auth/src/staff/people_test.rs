@@ -2,15 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kit::testing::{MemoryChannels, WithoutAccount};
-use kit::{ChannelInfo, Channels, DAY_MS, MINUTE_MS, Runner};
+use channels::ChannelInfo;
+use channels::testing::Neighbors;
+use kit::testing::WithoutAccount;
+use kit::{DAY_MS, Job, MINUTE_MS, Next, Registry, Runner, Stored, Transaction};
 use proto_api::v1::ErrorReason::{FieldInvalid, NotAllowed, SecondFactorRequired, Unauthenticated};
 use proto_api::v1::{Refusal, Role};
 
 use crate::fixture_test::{Node, PASSWORD, reason};
+use crate::password::mail::NoticeJob;
+use crate::stored::PasswordNotice;
 use crate::{setup_token, staff_directory, v1};
 
 const NEW_PASSWORD: &str = "violet tram window";
@@ -39,17 +43,14 @@ site = "fra"
 skills = { billing = 3 }
 "#;
 
-/// Starts a cluster with [`ROUTING`] and a mailbox, which works for as long as it is kept.
-async fn start_with_mailbox() -> (Node, Arc<MemoryChannels>) {
+/// Starts a cluster with [`ROUTING`] and a mailbox.
+async fn start_with_mailbox() -> Node {
     let node = Node::start(1, false).await;
     node.set_routing(ROUTING);
     node.routing.lock().toml = ROUTING.to_owned();
-    let memory = MemoryChannels::default();
     let mailbox = ChannelInfo { is_email: true, sends_staff_mail: true, ..ChannelInfo::default() };
-    memory.accounts.lock().insert("mail".to_owned(), mailbox);
-    let channels = Arc::new(memory);
-    node.context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
-    (node, channels)
+    node.lower.add_account("mail", mailbox);
+    node
 }
 
 fn invitation(emails: &[&str]) -> v1::InviteUsersRequest {
@@ -116,7 +117,7 @@ async fn first_admin_gets_a_queue_to_answer_and_signs_in_by_address() {
 
 #[tokio::test(start_paused = true)]
 async fn invitation_adds_a_user_and_an_agent_and_its_link_works_once() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let emails = ["grace@example.com", "grace@example.org", "Grace@example.com"];
     let request =
         v1::InviteUsersRequest { join_queues: vec!["billing".into()], ..invitation(&emails) };
@@ -126,9 +127,9 @@ async fn invitation_adds_a_user_and_an_agent_and_its_link_works_once() {
     let config = codec::routing_toml::parse(&toml).unwrap();
     assert!(kit::staffs(&config, "grace2", "billing"));
 
-    let mail = node.memory.outbox().remove(0);
-    assert_eq!(mail.to, "grace@example.com");
-    let token = token_in(&mail.text);
+    let mails = node.lower.outbox();
+    let mail = mails.iter().find(|mail| mail.customer.customer == "grace@example.com");
+    let token = token_in(&mail.unwrap().text);
     assert_eq!(reason(node.sign_in("grace", "", "").await), Some(Unauthenticated));
     assert_eq!(reason(choose(&node, &token, "password").await), Some(FieldInvalid));
     assert_eq!(choose(&node, &token, PASSWORD).await.unwrap(), "grace");
@@ -141,7 +142,7 @@ async fn invitation_adds_a_user_and_an_agent_and_its_link_works_once() {
 
 #[tokio::test(start_paused = true)]
 async fn invitation_with_a_bad_address_or_queue_changes_nothing() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let mistyped = invitation(&["grace@example.com", "li@example"]);
     let unknown_queue = v1::InviteUsersRequest {
         join_queues: vec!["sales".into()],
@@ -188,7 +189,7 @@ async fn link_revokes_sessions_and_does_not_replace_a_second_factor() {
 
 #[tokio::test(start_paused = true)]
 async fn forgotten_password_mails_one_link_and_reveals_no_account() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     choose(&node, &invite(&node, "grace@example.com").await, PASSWORD).await.unwrap();
     for email in ["stranger@example.com", "Grace@example.com", "grace@example.com"] {
         let request = v1::RequestPasswordLinkRequest { email: email.into(), ..Default::default() };
@@ -196,7 +197,7 @@ async fn forgotten_password_mails_one_link_and_reveals_no_account() {
     }
     // The paused clock advances only when the background tasks have finished.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let mails = node.memory.outbox();
+    let mails = node.lower.outbox();
     assert_eq!(mails.len(), 2);
     node.sign_in("grace", PASSWORD, "").await.unwrap();
     assert!(mails[1].text.contains("expires in one hour"), "{}", mails[1].text);
@@ -206,7 +207,7 @@ async fn forgotten_password_mails_one_link_and_reveals_no_account() {
 
 #[tokio::test(start_paused = true)]
 async fn agent_follows_changes_removal_and_a_new_invitation() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     choose(&node, &invite(&node, "grace@example.com").await, PASSWORD).await.unwrap();
     let change = v1::UpdateUserRequest { name: "grace".into(), ..Default::default() };
     let billing = vec!["billing".to_owned()];
@@ -231,7 +232,7 @@ async fn agent_follows_changes_removal_and_a_new_invitation() {
 
 #[tokio::test(start_paused = true)]
 async fn disabled_person_leaves_routing_and_returns_with_their_skills() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let join_queues = vec!["billing".to_owned()];
     let request = v1::InviteUsersRequest { join_queues, ..invitation(&["grace@example.com"]) };
     node.call(request).await.unwrap();
@@ -261,10 +262,13 @@ async fn last_agent_loses_access_although_their_queue_keeps_them() {
 #[tokio::test(start_paused = true)]
 async fn imported_person_has_no_sign_in_until_they_are_invited() {
     let node = Node::start(1, false).await;
-    let people = node.context.links.people.get().unwrap();
+    let people = node.auth();
     for _ in 0..2 {
-        assert_eq!(people.import("Grace@example.com", "Grace Miller").await.unwrap(), "grace");
-        assert_eq!(people.import("", "李伟").await.unwrap(), "person");
+        assert_eq!(
+            people.import_person("Grace@example.com", "Grace Miller").await.unwrap(),
+            "grace"
+        );
+        assert_eq!(people.import_person("", "李伟").await.unwrap(), "person");
     }
     let staff = staff_directory(&node.context);
     assert!(staff.list().unwrap().is_empty());
@@ -279,7 +283,7 @@ async fn imported_person_has_no_sign_in_until_they_are_invited() {
 
 #[tokio::test(start_paused = true)]
 async fn person_counts_as_invited_until_they_join() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let token = invite(&node, "grace@example.com").await;
     assert!(crate::invited_users(&node.context).unwrap().contains("grace"));
     choose(&node, &token, PASSWORD).await.unwrap();
@@ -303,7 +307,7 @@ async fn retry_does_not_replace_a_link_that_has_been_used() {
 
 #[tokio::test(start_paused = true)]
 async fn new_link_ends_the_old_one_and_a_retry_does_not_get_it() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let first = invite(&node, "grace@example.com").await;
     let second = invite(&node, "grace@example.com").await;
     assert_eq!(reason(choose(&node, &first, PASSWORD).await), Some(NotAllowed));
@@ -322,7 +326,7 @@ async fn new_link_ends_the_old_one_and_a_retry_does_not_get_it() {
     assert_eq!(reason(choose(&node, &third, PASSWORD).await), Some(NotAllowed));
     assert_eq!(node.call(create).await.unwrap().link, None);
     let mut working = 0;
-    for mail in node.memory.outbox() {
+    for mail in node.lower.outbox() {
         let open = v1::GetPasswordLinkRequest { token: token_in(&mail.text) };
         working += usize::from(node.call(open).await.is_ok());
     }
@@ -386,38 +390,55 @@ async fn change_of_password_keeps_keys_and_a_reset_by_an_admin_announces_them() 
     let reset = v1::ResetPasswordRequest { name: "ann".into(), password, ..Default::default() };
     assert_eq!(node.call(reset).await.unwrap().user.unwrap().api_keys, ["crm"]);
     assert_eq!(node.refusal(&key), Some(Unauthenticated));
-    let notices = node.context.store.local_control().all::<crate::stored::PasswordNotice>();
+    let notices = node.context.store.local_control().all::<PasswordNotice>();
     let text =
         crate::password::mail::announcement(&node.auth(), &notices.unwrap()[0].value, &[]).unwrap();
     assert!(text.contains("API keys are suspended: crm"), "{text}");
 }
 
+/// Counts the attempts of the job.
+struct Counted(NoticeJob, AtomicUsize);
+
+#[async_trait::async_trait]
+impl Job for Counted {
+    type Record = PasswordNotice;
+
+    const HORIZON_MS: Option<u64> = NoticeJob::HORIZON_MS;
+
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<PasswordNotice>,
+        writes: &mut Transaction,
+    ) -> Result<Next<PasswordNotice>, Refusal> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.run(group, due, writes).await
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn announcement_waits_for_a_removed_mailbox_with_growing_delays() {
-    let (node, mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     choose(&node, &invite(&node, "eve@example.net").await, PASSWORD).await.unwrap();
     let mut auth = node.auth();
     auth.context.cluster = Arc::new(WithoutAccount(node.context.cluster.clone(), "mail"));
-    mailbox.lookups.store(0, Ordering::Relaxed);
+    let lower = Neighbors::start(&auth.context, &mut Registry::default(), &node.memory);
+    auth.deps.channels = lower.channels;
+    let job = Arc::new(Counted(NoticeJob(Arc::new(auth)), AtomicUsize::new(0)));
 
-    Runner::start(
-        &node.context,
-        vec![],
-        vec![Arc::new(crate::password::mail::NoticeJob(Arc::new(auth)))],
-    );
+    Runner::start(&node.context, vec![], vec![job.clone()]);
     tokio::time::sleep(Duration::from_secs(600)).await;
 
-    // Each attempt looks the mailbox up once.
-    let attempts = mailbox.lookups.load(Ordering::Relaxed);
+    let attempts = job.1.load(Ordering::Relaxed);
     assert!((10..40).contains(&attempts), "{attempts} attempts in ten minutes");
-    let waiting = node.context.store.local_control().all::<crate::stored::PasswordNotice>();
+    let waiting = node.context.store.local_control().all::<PasswordNotice>();
     assert_eq!(waiting.unwrap().len(), 1);
 }
 
 /// Asks for a link without a credential, and returns its token if one is mailed.
 async fn forgot(node: &Node, email: &str) -> Option<String> {
     let links = || {
-        let texts = node.memory.outbox().into_iter().map(|mail| mail.text);
+        let texts = node.lower.outbox().into_iter().map(|mail| mail.text);
         BTreeSet::from_iter(texts.filter(|text| text.contains("/welcome#")))
     };
     node.clock.advance_ms(5 * MINUTE_MS);
@@ -431,7 +452,7 @@ async fn forgot(node: &Node, email: &str) -> Option<String> {
 
 #[tokio::test(start_paused = true)]
 async fn invitation_of_a_thief_is_not_renewed_by_asking_for_a_link() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let (thief, _) = admin_with_key(&node).await;
     node.call_as(Some(&thief), invitation(&["eve@example.net"])).await.unwrap();
     let renewed = forgot(&node, "eve@example.net").await.unwrap();
@@ -443,7 +464,7 @@ async fn invitation_of_a_thief_is_not_renewed_by_asking_for_a_link() {
 
 #[tokio::test(start_paused = true)]
 async fn address_that_the_old_password_has_set_gets_no_link() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let (thief, _) = admin_with_key(&node).await;
     let set_address = |email: &str| v1::UpdateUserRequest {
         name: "ann".into(),
@@ -495,7 +516,7 @@ async fn removed_admin_keeps_neither_a_key_nor_a_link_for_a_colleague() {
 
 #[tokio::test(start_paused = true)]
 async fn demoted_or_restored_person_still_gets_a_link_at_the_address_that_they_chose() {
-    let (node, _mailbox) = start_with_mailbox().await;
+    let node = start_with_mailbox().await;
     let (session, _) = admin_with_key(&node).await;
     node.add_user("bob", Role::Admin).await;
     let update = v1::UpdateUserRequest { name: "ann".into(), ..Default::default() };
