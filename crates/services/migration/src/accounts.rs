@@ -113,8 +113,7 @@ impl Service {
                 mailboxes.push(id.as_str());
             }
         }
-        let channels = self.context.links.channels.get()?;
-        let is_connected = |id: &&str| channels.info(id).is_some_and(|info| info.is_email);
+        let is_connected = |id: &&str| self.channels.info(id).is_some_and(|info| info.is_email);
         if mailboxes.iter().any(is_connected) {
             mailboxes.retain(is_connected);
         }

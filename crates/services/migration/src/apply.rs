@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use kit::portable::{Customer, ImportRun, Item, MBOX_ID_PREFIX, Outcome, Portable, Staff, Verdict};
-use kit::{AddressForm, StaffUser, account_config, contended};
+use customers::AddressForm;
+use interchange::{Customer, ImportRun, Item, MBOX_ID_PREFIX, Outcome, Portable, Staff, Verdict};
+use kit::{StaffUser, account_config, contended};
 use proto_api::v1::Refusal;
 use tokio::time::sleep;
 
-use crate::Service;
 use crate::job::Tally;
 use crate::messengers::identities;
 use crate::prepare::{Target, describe, is_source_id, join_parts, listed_id, settle_doubts};
 use crate::source::Batch;
 use crate::v1::{Import, ItemKind, SkipReason, SourceKind};
+use crate::{Owners, Service};
 
 /// The number of items that [`Counted`] remembers, in about 20 MiB.
 const COUNTED_MAX: usize = 1_000_000;
@@ -232,20 +233,21 @@ impl Service {
 
         for identity in identities(item) {
             let (account, given) = (&identity.account, &identity.address);
-            let is_on_mailbox = self.context.address_form(account) == AddressForm::Email;
+            let is_on_mailbox = self.customers.address_form(account) == AddressForm::Email;
             let is_in_file = source_id.is_empty();
 
             // Providers report odd senders, such as `root@localhost` or the short code of an SMS.
             let may_be_sender =
                 !is_profile && (is_from_mbox || !is_on_mailbox || given.contains('@'));
-            identity.address = match self.context.parse_identity("address", account, given).await {
+            identity.address = match self.customers.parse_identity("address", account, given).await
+            {
                 Ok(parsed) if !is_in_file => parsed.customer,
                 // The person is imported like one who has no email address there.
                 Err(_) if !is_in_file && is_on_mailbox => source_id.clone(),
                 Err(refused) if is_in_file && !may_be_sender && !is_source_id(given) => {
                     return Err(refused);
                 }
-                _ => self.context.identity(account, given).await.customer,
+                _ => self.customers.identity(account, given).await.customer,
             };
         }
 
@@ -262,8 +264,7 @@ impl Service {
         items: &[Item],
         pass: &mut Pass<'_>,
     ) -> Result<Vec<StaffUser>, Refusal> {
-        let people = self.context.links.people.get()?;
-        let mut users = people.everyone()?;
+        let mut users = self.people.everyone()?;
         let mut added: Vec<String> = Vec::new();
         for item in items {
             let Item::Staff(staff) = item else { continue };
@@ -273,7 +274,7 @@ impl Service {
             }
             let mut outcome = Outcome::of(Verdict::Added);
             if !pass.run.is_dry() {
-                match people.import(&staff.email, &staff.name).await {
+                match self.people.import(&staff.email, &staff.name).await {
                     Ok(name) => added.push(name),
                     Err(refused) => outcome = Outcome::of_refusal(refused)?,
                 }
@@ -286,7 +287,7 @@ impl Service {
                 return Ok(users);
             }
             sleep(REPLICA_POLL_INTERVAL).await;
-            users = people.everyone()?;
+            users = self.people.everyone()?;
         }
         Err(contended())
     }
@@ -302,7 +303,6 @@ impl Service {
         run: &dyn ImportRun,
         counted: &mut Counted,
     ) -> Result<Tally, Refusal> {
-        let links = &self.context.links;
         let mut pass = Pass { run, counted, tally: Tally::default() };
         pass.tally.skipped = batch.skipped;
         let items = self.prepare_all(import, batch.items, &mut pass.tally)?;
@@ -312,7 +312,7 @@ impl Service {
         self.place_departments(&mut items, run.is_dry()).await?;
         let mut people = take_kind(&mut items, ItemKind::Staff);
         if import.source_kind() == SourceKind::Mbox {
-            let mailbox = links.channels.get()?.info(&import.account);
+            let mailbox = self.channels.info(&import.account);
             let shared = mailbox.map(|mailbox| mailbox.public_address).unwrap_or_default();
             people = authors_of(&mut items, &shared);
         }
@@ -320,15 +320,12 @@ impl Service {
         for item in people.iter_mut().chain(&mut items) {
             link_staff(item, &users);
         }
-        let customers = links.portable_customers.get()?;
-        let replies = links.portable_replies.get()?;
-        let articles = links.portable_articles.get()?;
-        let threads = links.portable_threads.get()?;
-        pass.import(&*customers, &take_kind(&mut items, ItemKind::Customer)).await?;
+        let Owners { customers, replies, articles, threads, .. } = &self.owners;
+        pass.import(customers.as_ref(), &take_kind(&mut items, ItemKind::Customer)).await?;
         let mut named = people;
         for (owner, kind) in [(replies, ItemKind::CannedReply), (articles, ItemKind::Article)] {
             let taken = take_kind(&mut items, kind);
-            let outcomes = pass.import(&*owner, &taken).await?;
+            let outcomes = pass.import(owner.as_ref(), &taken).await?;
             let results = taken.into_iter().zip(outcomes);
             named.extend(results.filter_map(|(item, outcome)| is_here(&outcome).then_some(item)));
         }
@@ -336,11 +333,11 @@ impl Service {
             self.keep_names(import, named).await?;
         }
         let tickets = take_kind(&mut items, ItemKind::Thread);
-        let outcomes = pass.import(&*threads, &tickets).await?;
+        let outcomes = pass.import(threads.as_ref(), &tickets).await?;
         // An export has all profiles. So does an API, unless it has dropped some.
         let kind = import.source_kind();
         if kind == SourceKind::Mbox || !(kind.is_file() || run.is_dry()) {
-            pass.add_customers(&*customers, &customers_of(&tickets, &outcomes)).await?;
+            pass.add_customers(customers.as_ref(), &customers_of(&tickets, &outcomes)).await?;
         }
         self.import_restrictions(items, &mut pass).await?;
         Ok(pass.tally)
@@ -352,8 +349,7 @@ impl Service {
         mut items: Vec<Item>,
         pass: &mut Pass<'_>,
     ) -> Result<(), Refusal> {
-        let links = &self.context.links;
-        let opt_outs = links.portable_opt_outs.get()?;
+        let Owners { opt_outs, blocks, erasures, .. } = &self.owners;
 
         // A sender only says where opt-outs apply, so it is not counted as one.
         for sender in Vec::from_iter(items.extract_if(.., |item| matches!(item, Item::Sender(_)))) {
@@ -365,12 +361,10 @@ impl Service {
             }
         }
 
-        for (owner, kind) in [
-            (opt_outs, ItemKind::OptOut),
-            (links.portable_blocks.get()?, ItemKind::Block),
-            (links.portable_erasures.get()?, ItemKind::Erasure),
-        ] {
-            pass.import(&*owner, &take_kind(&mut items, kind)).await?;
+        for (owner, kind) in
+            [(opt_outs, ItemKind::OptOut), (blocks, ItemKind::Block), (erasures, ItemKind::Erasure)]
+        {
+            pass.import(owner.as_ref(), &take_kind(&mut items, kind)).await?;
         }
         Ok(())
     }

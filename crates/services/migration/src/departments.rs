@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use interchange::Item;
 use kit::not_allowed;
-use kit::portable::Item;
 use proto_api::v1::{Refusal, Role};
 
 use crate::Service;
@@ -38,7 +38,7 @@ impl Service {
 
         // A private queue needs a member, and admins see every ticket anyway.
         let mut admins = Vec::new();
-        for user in self.context.links.people.get()?.everyone()? {
+        for user in self.people.everyone()? {
             if user.role == Role::Admin {
                 admins.push(if user.agent.is_empty() { user.name } else { user.agent });
             }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kit::portable::{Item, Staff};
+use interchange::{Item, Staff};
 use kit::token::TokenPurpose;
 use kit::{CONTROL_GROUP, DAY_MS, Transaction, invalid_page_token, not_allowed, principal};
 use ports::requests::errors::refusal;
@@ -138,8 +138,7 @@ impl Service {
         position: &ExportPosition,
         excluded: &BTreeSet<String>,
     ) -> Result<(Bytes, String), Refusal> {
-        let links = &self.context.links;
-        let users = links.people.get()?.everyone()?;
+        let users = self.people.everyone()?;
         let owner = match position.section {
             STAFF => {
                 let staff = users.into_iter().map(|user| {
@@ -153,13 +152,13 @@ impl Service {
                 let first = self.header(excluded)?.to_line();
                 return Ok(([first.as_bytes(), &lines[..]].concat().into(), String::new()));
             }
-            CUSTOMERS => links.portable_customers.get()?,
-            REPLIES => links.portable_replies.get()?,
-            ARTICLES => links.portable_articles.get()?,
-            THREADS => links.portable_threads.get()?,
-            OPT_OUTS => links.portable_opt_outs.get()?,
-            BLOCKS => links.portable_blocks.get()?,
-            _ => links.portable_erasures.get()?,
+            CUSTOMERS => &self.owners.customers,
+            REPLIES => &self.owners.replies,
+            ARTICLES => &self.owners.articles,
+            THREADS => &self.owners.threads,
+            OPT_OUTS => &self.owners.opt_outs,
+            BLOCKS => &self.owners.blocks,
+            _ => &self.owners.erasures,
         };
         let exported = owner.export(&position.cursor, excluded).await?;
         let mut items = exported.items;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kit::portable::Item;
+use interchange::Item;
 use ports::requests::errors::internal;
 use proto_api::v1::Refusal;
 use serde::{Deserialize, Serialize};

@@ -50,7 +50,7 @@ async fn checked_source(
     }
     if source.kind().is_file() {
         require(source.file_bytes > 0, "source.file_bytes", "must not be 0; the file is empty")?;
-        let mailbox = context.links.channels.get()?.info(&request.account);
+        let mailbox = service.channels.info(&request.account);
         let mailbox = mailbox.filter(|mailbox| mailbox.is_email);
         source.own_addresses.extend(mailbox.map(|mailbox| mailbox.public_address));
         source.own_addresses.retain(|address| !address.trim().is_empty());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use kit::portable::{Outcome, Verdict};
+use interchange::{Outcome, Verdict};
 use kit::{CONTROL_GROUP, DAY_MS, Entity as _, Stored, Transaction, contended, truncate};
 use ports::requests::errors::not_found;
 use proto_api::v1::Refusal;

@@ -2,7 +2,7 @@
 //! and who must not be written to, heard or imported again.
 //!
 //! An import is a `job` record. A reader in `sources` or `format` turns its source into
-//! [items](kit::portable). `messengers`, `prepare`, `screen` and `renames` clean them up, and
+//! [items](interchange). `messengers`, `prepare`, `screen` and `renames` clean them up, and
 //! `apply` hands them to the services that own the data. `pull` drives the import of an API from a
 //! timer, and `upload` drives that of a file from the client's calls. `export` writes the same items.
 //!
@@ -27,18 +27,88 @@ mod upload;
 
 use std::sync::Arc;
 
-use kit::{PeerHandler, Registry, ServiceContext};
+use channels::Channels;
+use customers::Customers;
+use interchange::Portable;
+use kit::{PeerHandler, Registry, ServiceContext, StaffUser};
+use proto_api::v1::Refusal;
 
 pub use upload::PART_BYTES_MAX;
 
 kit::include_messages!("antiphon.migration", stored);
 
+/// All staff, including the people who cannot sign in.
+#[async_trait::async_trait]
+pub trait People: Send + Sync {
+    /// Returns the name of the user who has this address. If there is none, it adds a person who
+    /// cannot sign in until an admin invites them. This is idempotent, and sends nothing.
+    ///
+    /// # Errors
+    /// Returns a failure to reach the control group's leader.
+    async fn import(&self, email: &str, display_name: &str) -> Result<String, Refusal>;
+
+    /// Returns all users with their addresses, sorted by name, from the local replica.
+    fn everyone(&self) -> Result<Vec<StaffUser>, Refusal>;
+}
+
+/// The service that stores each kind of item.
+#[derive(Clone)]
+pub struct Owners {
+    /// The articles of the knowledge base.
+    pub articles: Arc<dyn Portable>,
+    /// The blocked senders.
+    pub blocks: Arc<dyn Portable>,
+    /// The profiles.
+    pub customers: Arc<dyn Portable>,
+    /// Who was erased, and must not be imported again.
+    pub erasures: Arc<dyn Portable>,
+    /// Who must not be written to.
+    pub opt_outs: Arc<dyn Portable>,
+    /// The canned replies.
+    pub replies: Arc<dyn Portable>,
+    /// The tickets with their messages.
+    pub threads: Arc<dyn Portable>,
+}
+
+/// What the service needs besides its context.
+#[derive(Clone)]
+pub struct Deps {
+    /// Knows the forms of addresses.
+    pub customers: Arc<Customers>,
+    /// Knows the mailboxes and messengers.
+    pub channels: Arc<Channels>,
+    /// The staff.
+    pub people: Arc<dyn People>,
+    /// The services that store the items.
+    pub owners: Owners,
+}
+
 /// The service's state on one node.
 struct Service {
     context: ServiceContext,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
+    people: Arc<dyn People>,
+    owners: Owners,
     clients: platform::outbound::http::Clients,
     uploads: upload::Uploads,
     access_tokens: pull::AccessTokens,
+}
+
+impl Service {
+    fn new(context: &ServiceContext, deps: Deps) -> Self {
+        let Deps { customers, channels, people, owners } = deps;
+        Self {
+            context: context.clone(),
+            customers,
+            channels,
+            people,
+            owners,
+            clients: platform::outbound::http::Clients::default(),
+            uploads: upload::Uploads::default(),
+            access_tokens: pull::AccessTokens::default(),
+        }
+    }
 }
 
 /// The state of the handlers.
@@ -49,28 +119,8 @@ struct Shared {
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(
-        registry,
-        context.links,
-        [
-            channels,
-            people,
-            portable_articles,
-            portable_blocks,
-            portable_customers,
-            portable_erasures,
-            portable_opt_outs,
-            portable_replies,
-            portable_threads
-        ]
-    );
-    let service = Arc::new(Service {
-        context: context.clone(),
-        clients: platform::outbound::http::Clients::default(),
-        uploads: upload::Uploads::default(),
-        access_tokens: pull::AccessTokens::default(),
-    });
+pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) {
+    let service = Arc::new(Service::new(context, deps));
     let receiver: Arc<dyn PeerHandler> = Arc::new(upload::Receiver(service.clone()));
     context.peers.serve(upload::PEER_METHOD, &receiver);
     registry.jobs.push(Arc::new(pull::Puller(service.clone())));

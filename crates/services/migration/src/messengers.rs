@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use kit::address_form::TWILIO_WHATSAPP;
-use kit::portable::{Identity, Item};
-use kit::{AddressForm, ChannelInfo, not_allowed};
+use channels::ChannelInfo;
+use customers::AddressForm;
+use customers::address_form::TWILIO_WHATSAPP;
+use interchange::{Identity, Item};
+use kit::not_allowed;
 use proto_api::v1::Refusal;
 
 use crate::Service;
@@ -23,7 +25,7 @@ pub(crate) enum Messenger {
 }
 
 impl Messenger {
-    /// Returns the usual adapter, which is one of [`kit::portable::MESSENGERS`].
+    /// Returns the usual adapter, which is one of [`interchange::MESSENGERS`].
     fn adapter(self) -> &'static str {
         match self {
             Self::WhatsApp => "whatsapp",
@@ -99,10 +101,10 @@ impl Service {
         inbox: &Inbox,
         batch: &mut Batch,
     ) -> Result<Option<Destination>, Refusal> {
-        let channels = self.context.links.channels.get()?;
         let mut accounts = Vec::new();
         for id in self.context.routing_config()?.channel_accounts.keys() {
-            let info = channels.info(id.as_str()).filter(|info| inbox.messenger.is_served_by(info));
+            let info =
+                self.channels.info(id.as_str()).filter(|info| inbox.messenger.is_served_by(info));
             accounts.extend(info.map(|info| (id.to_string(), info)));
         }
         let position = inbox.position_in(&accounts);
@@ -124,11 +126,10 @@ impl Service {
         messenger: Messenger,
     ) -> Result<Destination, Refusal> {
         let adapter = messenger.adapter();
-        let channels = self.context.links.channels.get()?;
         let config = self.context.routing_config()?;
         let unconnected = config.channel_accounts.iter().find(|(id, account)| {
             account.channel.as_str().split('-').next() == Some(adapter)
-                && channels.info(id.as_str()).is_none()
+                && self.channels.info(id.as_str()).is_none()
         });
         let account = match unconnected {
             Some((id, _)) => id.to_string(),
@@ -181,7 +182,7 @@ mod tests {
     #[test]
     fn tickets_expect_the_adapter_of_every_messenger() {
         for messenger in [Messenger::WhatsApp, Messenger::Sms, Messenger::Telegram] {
-            assert!(kit::portable::MESSENGERS.contains(&messenger.adapter()));
+            assert!(interchange::MESSENGERS.contains(&messenger.adapter()));
         }
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kit::address_form::is_rounded_number;
-use kit::portable::{Author, File, Identity, Item, MBOX_ID_PREFIX, Status, Thread};
+use customers::address_form::is_rounded_number;
+use interchange::{Author, File, Identity, Item, MBOX_ID_PREFIX, Status, Thread};
 use kit::{Address, not_allowed, require, truncate};
 use ports::requests::limits::TEXT_BYTES_MAX;
 use ports::requests::{normalize, validate};
@@ -234,7 +234,7 @@ pub(crate) fn join_parts(items: Vec<Item>, is_mbox: bool) -> Vec<Item> {
 
 #[cfg(test)]
 mod tests {
-    use kit::portable::{Mail, Message};
+    use interchange::{Mail, Message};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::portable::{File, ImportRun, permanent_problem};
+use interchange::{File, ImportRun, permanent_problem};
 use kit::{
     CONTROL_GROUP, MINUTE_MS, Next, RetryPolicy, SealedValue, SecretPurpose, Stored, Transaction,
     not_allowed,
@@ -40,7 +40,7 @@ const FILE_ATTEMPTS_MAX: u64 = 20;
 /// How often a file that does not arrive is requested again before its page fails.
 const FILE_RETRIES_MAX: u64 = 2;
 /// The largest file that `AttachmentSettings` can allow.
-const FILE_BYTES_MAX: usize = kit::FILE_BYTES_MAX;
+const FILE_BYTES_MAX: usize = files::FILE_BYTES_MAX;
 /// The number of imports whose access tokens a node keeps.
 const CACHED_TOKENS_MAX: usize = 16;
 

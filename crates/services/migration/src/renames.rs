@@ -3,7 +3,7 @@
 //! Their services know them by address, shortcut and slug, all of which can change at the source. An
 //! import therefore keeps the name that each of the source's IDs has here.
 
-use kit::portable::{Item, Staff, source_key};
+use interchange::{Item, Staff, source_key};
 use kit::{CONTROL_GROUP, Transaction, contended};
 use proto_api::v1::Refusal;
 use url::Url;

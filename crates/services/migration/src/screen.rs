@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kit::portable::{Author, Item, Mailbox, Thread, source_key};
+use interchange::{Author, Item, Mailbox, Thread, source_key};
 use kit::recovery::erasures::Tombstone;
 use kit::{Address, Entity as _, Order, Scan};
 use ports::requests::normalize;
@@ -81,11 +81,10 @@ impl Service {
     }
 
     fn mailboxes(&self) -> Result<Vec<String>, Refusal> {
-        let channels = self.context.links.channels.get()?;
         let config = self.context.routing_config()?;
         let accounts = config.channel_accounts.keys().map(|account| account.to_string());
         let is_mailbox =
-            |account: &String| channels.info(account).is_some_and(|info| info.is_email);
+            |account: &String| self.channels.info(account).is_some_and(|info| info.is_email);
         Ok(accounts.filter(is_mailbox).collect())
     }
 
@@ -100,7 +99,7 @@ impl Service {
         let on_mailbox =
             |account: &String| Address { account: account.clone(), ..identity.clone() };
         let mut names = BTreeSet::from_iter(mailboxes.iter().map(on_mailbox));
-        names.extend(self.context.spellings(&identity));
+        names.extend(self.customers.spellings(&identity));
         for Address { account, customer } in names {
             let id = identity_id(&account, &customer);
             let mut own = cluster.account_cells(&account)?;

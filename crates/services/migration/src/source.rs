@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::portable::{Identity, Item};
+use interchange::{Identity, Item};
 
 use crate::messengers::Inbox;
 use crate::v1::{ItemKind, SkipReason, SkippedItem};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::portable::permanent_problem;
+use interchange::permanent_problem;
 use kit::{Entity as _, PeerHandler, Stored, not_allowed, require};
 use parking_lot::Mutex;
 use ports::requests::errors::message_malformed;
@@ -32,7 +32,7 @@ pub(crate) const PEER_METHOD: &str = "migration.send";
 pub const PART_BYTES_MAX: usize = 512 * 1024;
 const _: () = assert!(PART_BYTES_MAX < kit::PEER_PAYLOAD_BYTES_MAX);
 /// The longest record: a mail of 64 MiB in Base64.
-const RECORD_BYTES_MAX: usize = kit::MAIL_BYTES_MAX / 2 * 3;
+const RECORD_BYTES_MAX: usize = files::MAIL_BYTES_MAX / 2 * 3;
 /// The number of imports whose unused bytes a node holds.
 const UPLOADS_MAX: usize = 4;
 /// How long a call waits for the previous part, and then for its own. A client waits 5 s.

@@ -8,7 +8,7 @@
 mod convert;
 
 use bytes::Bytes;
-use kit::portable::{CannedReply, Item};
+use interchange::{CannedReply, Item};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::Refusal;
 use serde::{Deserialize, Serialize};

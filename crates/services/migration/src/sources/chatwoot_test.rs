@@ -1,7 +1,7 @@
 //! Tests the Chatwoot reader against a fake that follows Chatwoot's API reference.
 
 use axum::response::Response;
-use kit::portable::{Author, Item, Status};
+use interchange::{Author, Item, Status};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

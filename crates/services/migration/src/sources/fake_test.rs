@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use kit::portable::{Item, Thread};
+use interchange::{Item, Thread};
 use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use parking_lot::Mutex;
 use platform::Env;

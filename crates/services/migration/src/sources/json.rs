@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit::portable::Priority;
+use interchange::Priority;
 use serde_json::Value;
 
 /// Returns a string, or the digits of a number such as an ID.

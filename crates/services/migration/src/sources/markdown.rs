@@ -4,7 +4,7 @@
 //! the result like any other article.
 
 use html5gum::{DefaultEmitter, StartTag, Token, Tokenizer};
-use kit::portable::File;
+use interchange::File;
 use pulldown_cmark::{Event, Parser, Tag};
 
 /// Deeper lists and quotations are not indented further.

@@ -13,10 +13,10 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use channel_adapter::{FileContent, InboundFile, InboundMail, InboundMessage, SenderCheck};
 use channel_mail::{ArchivedMail, Passage, read_archived_mail};
-use kit::DAY_MS;
-use kit::portable::{
+use interchange::{
     Author, File, Identity, Item, MBOX_ID_PREFIX, Mail, Mailbox, Message, Staff, Status, Thread,
 };
+use kit::DAY_MS;
 use regex::bytes::Regex;
 
 use super::labels::{self, Label};

@@ -1,6 +1,6 @@
 //! Tests for the reader of mailbox files.
 
-use kit::portable::{Author, Status, Thread};
+use interchange::{Author, Status, Thread};
 
 use super::fake_test::{skipped, threads};
 use super::mbox;

@@ -1,6 +1,6 @@
 //! Converts the placeholders of Zendesk's macros and Chatwoot's canned responses to variables.
 
-use kit::portable::{CannedReply, Item};
+use interchange::{CannedReply, Item};
 
 use crate::source::Batch;
 use crate::v1::{ItemKind, SkipReason};

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kit::portable::{
+use channels::ChannelInfo;
+use channels::testing::Neighbors;
+use interchange::{
     Exported, ImportRun, Item, Outcome, Portable, Thread, Verdict, permanent_problem,
 };
-use kit::testing::{MemoryChannels, WithoutAccount, admin_call};
-use kit::{
-    AnyJob as _, ChannelInfo, Channels, Entity as _, People, SealedValue, ServiceContext, StaffUser,
-};
+use kit::testing::{WithoutAccount, admin_call};
+use kit::{AnyJob as _, Entity as _, SealedValue, ServiceContext, StaffUser};
 use parking_lot::Mutex;
 use ports::requests::methods::Handlers;
 use proto_api::rpc::{Rpc, decode_response};
@@ -21,11 +21,11 @@ use service_testkit::{SAMPLE_ROUTING, TestNode};
 use super::chatwoot_test::{CONVERSATIONS, answer, with_conversations};
 use super::fake_test::{Fake, TOKEN, ok};
 use super::sitemap_test;
-use crate::pull::{AccessTokens, Puller};
+use crate::pull::Puller;
 use crate::stored::Job;
-use crate::upload::{Receiver, Uploads};
+use crate::upload::Receiver;
 use crate::v1::{self, ImportState};
-use crate::{Service, Shared};
+use crate::{Deps, People, Service, Shared};
 
 /// The services that own the data. They add every item, and no person.
 #[derive(Default)]
@@ -34,7 +34,6 @@ pub(super) struct Owners {
     pub(super) files: Mutex<Vec<bytes::Bytes>>,
     /// The items of all kinds.
     items: Mutex<Vec<Item>>,
-    channels: Arc<MemoryChannels>,
 }
 
 #[async_trait::async_trait]
@@ -78,36 +77,47 @@ impl People for Owners {
     }
 }
 
+/// What outlasts a restart of the service.
+#[derive(Clone)]
+pub(super) struct Node {
+    context: ServiceContext,
+    lower: Neighbors,
+    owners: Arc<Owners>,
+}
+
 /// Returns a node at `fra`. Only the site `iad` may have the account `web-us`.
-pub(super) fn node(owners: &Arc<Owners>) -> ServiceContext {
+pub(super) fn node(owners: &Arc<Owners>) -> Node {
     let mut env = platform::memory::env(1);
     env.network = Arc::new(platform::real::Tcp);
     let node = TestNode::new(env, platform::config::Config::default());
     node.set_routing(SAMPLE_ROUTING);
     node.restrict_account("web-us", &["iad"]);
-    let context = node.context;
-    let links = &context.links;
-    let portable: Arc<dyn Portable> = owners.clone();
-    links.portable_articles.set(&portable);
-    links.portable_blocks.set(&portable);
-    links.portable_customers.set(&portable);
-    links.portable_erasures.set(&portable);
-    links.portable_opt_outs.set(&portable);
-    links.portable_replies.set(&portable);
-    links.portable_threads.set(&portable);
-    links.channels.set(&(owners.channels.clone() as Arc<dyn Channels>));
-    links.people.set(&(owners.clone() as Arc<dyn People>));
-    context
+    with_neighbors(node, owners)
+}
+
+fn with_neighbors(mut node: TestNode, owners: &Arc<Owners>) -> Node {
+    let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory);
+    Node { context: node.context, lower, owners: owners.clone() }
 }
 
 /// Returns the service as it is after a restart.
-pub(super) fn restarted(context: &ServiceContext) -> Arc<Service> {
-    Arc::new(Service {
-        context: context.clone(),
-        clients: platform::outbound::http::Clients::default(),
-        uploads: Uploads::default(),
-        access_tokens: AccessTokens::default(),
-    })
+pub(super) fn restarted(node: &Node) -> Arc<Service> {
+    let owner: Arc<dyn Portable> = node.owners.clone();
+    let deps = Deps {
+        customers: node.lower.customers.clone(),
+        channels: node.lower.channels.clone(),
+        people: node.owners.clone(),
+        owners: crate::Owners {
+            articles: owner.clone(),
+            blocks: owner.clone(),
+            customers: owner.clone(),
+            erasures: owner.clone(),
+            opt_outs: owner.clone(),
+            replies: owner.clone(),
+            threads: owner,
+        },
+    };
+    Arc::new(Service::new(&node.context, deps))
 }
 
 /// Fires an import's timer, however far ahead it is. Returns the job, or `None` if it has no timer.
@@ -120,14 +130,11 @@ pub(super) async fn fire(service: &Arc<Service>, import_id: &str) -> Option<Job>
     Some(service.job(import_id).await.unwrap().value)
 }
 
-pub(super) async fn call<R: Rpc>(
-    context: &ServiceContext,
-    mut request: R,
-) -> Result<R::Response, Refusal> {
+pub(super) async fn call<R: Rpc>(node: &Node, mut request: R) -> Result<R::Response, Refusal> {
     if let Some(id) = request.request_id_mut() {
-        *id = context.env.random.uuid();
+        *id = node.context.env.random.uuid();
     }
-    let service = restarted(context);
+    let service = restarted(node);
     let shared = Shared { _receiver: Arc::new(Receiver(service.clone())), service };
     let handlers = Handlers::<Shared>::new(&[crate::export::declare, crate::handlers::declare]);
     decode_response(handlers.call(&shared, &admin_call(&request)).await)
@@ -149,45 +156,45 @@ fn start_request(fake: &Fake, token: &str) -> v1::StartImportRequest {
     }
 }
 
-pub(super) fn secrets(context: &ServiceContext) -> usize {
-    context.store.local_control().all::<SealedValue>().unwrap().len()
+pub(super) fn secrets(node: &Node) -> usize {
+    node.context.store.local_control().all::<SealedValue>().unwrap().len()
 }
 
 #[tokio::test]
 async fn import_continues_after_each_restart_and_then_deletes_its_token() {
     let fake = Fake::start(answer).await;
     let owners = Arc::new(Owners::default());
-    let context = node(&owners);
-    let refused = call(&context, start_request(&fake, "wrong")).await.unwrap_err();
+    let node = node(&owners);
+    let refused = call(&node, start_request(&fake, "wrong")).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-    assert_eq!(secrets(&context), 0);
+    assert_eq!(secrets(&node), 0);
 
-    let started = call(&context, start_request(&fake, TOKEN)).await.unwrap();
+    let started = call(&node, start_request(&fake, TOKEN)).await.unwrap();
     let import_id = started.import.unwrap().import_id;
-    assert_eq!(secrets(&context), 1);
-    while fire(&restarted(&context), &import_id).await.is_some() {}
-    let done = call(&context, v1::GetImportRequest { import_id }).await.unwrap().import.unwrap();
+    assert_eq!(secrets(&node), 1);
+    while fire(&restarted(&node), &import_id).await.is_some() {}
+    let done = call(&node, v1::GetImportRequest { import_id }).await.unwrap().import.unwrap();
     assert_eq!(done.state(), ImportState::Done, "{}", done.problem);
     assert_eq!(owners.threads.lock().len() as u64, CONVERSATIONS);
-    assert_eq!(secrets(&context), 0);
+    assert_eq!(secrets(&node), 0);
 }
 
 #[tokio::test]
 async fn import_without_an_account_goes_to_the_only_connected_mailbox() {
     let fake = Fake::start(answer).await;
     let owners = Arc::new(Owners::default());
-    let context = node(&owners);
+    let node = node(&owners);
     let request = v1::StartImportRequest { account: String::new(), ..start_request(&fake, TOKEN) };
-    let mailbox = kit::ChannelInfo { is_email: true, ..Default::default() };
+    let mailbox = channels::ChannelInfo { is_email: true, ..Default::default() };
     for account in ["mail-de", "mail-us"] {
-        owners.channels.accounts.lock().insert(account.to_owned(), mailbox.clone());
+        node.lower.add_account(account, mailbox.clone());
     }
-    assert_eq!(call(&context, request.clone()).await.unwrap_err().metadata["field"], "account");
+    assert_eq!(call(&node, request.clone()).await.unwrap_err().metadata["field"], "account");
 
-    owners.channels.accounts.lock().remove("mail-de");
+    node.lower.remove_account("mail-de");
     for dry_run in [true, false] {
         let request = v1::StartImportRequest { dry_run, ..request.clone() };
-        assert_eq!(call(&context, request).await.unwrap().import.unwrap().account, "mail-us");
+        assert_eq!(call(&node, request).await.unwrap().import.unwrap().account, "mail-us");
     }
 }
 
@@ -195,7 +202,8 @@ async fn import_without_an_account_goes_to_the_only_connected_mailbox() {
 async fn export_stays_at_the_sites_that_may_have_its_accounts() {
     let owners = Arc::new(Owners::default());
     let fra = node(&owners);
-    let iad = ServiceContext { site: "iad".to_owned(), ..fra.clone() };
+    let mut iad = fra.clone();
+    iad.context.site = "iad".to_owned();
     let partial = call(&fra, v1::StartExportRequest::default()).await.unwrap();
     assert_eq!(partial.excluded_accounts, ["web-us"]);
 
@@ -208,15 +216,15 @@ async fn export_stays_at_the_sites_that_may_have_its_accounts() {
 #[tokio::test]
 async fn a_sitemap_is_imported_without_a_token_and_only_from_an_allowed_address() {
     let owners = Arc::new(Owners::default());
-    let context = node(&owners);
+    let node = node(&owners);
     let fake = Fake::start(sitemap_test::answer).await;
     let start = |allow_private_host| {
         let source = v1::ImportSource { allow_private_host, ..sitemap_test::source(&fake, "") };
-        call(&context, v1::StartImportRequest { source: Some(source), ..Default::default() })
+        call(&node, v1::StartImportRequest { source: Some(source), ..Default::default() })
     };
     assert_eq!(start(false).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
     let id = start(true).await.unwrap().import.unwrap().import_id;
-    let service = restarted(&context);
+    let service = restarted(&node);
     while fire(&service, &id).await.is_some() {}
     let import = service.job(&id).await.unwrap().value.progress.unwrap();
     assert_eq!((import.state(), import.account.as_str()), (ImportState::Done, ""));
@@ -227,7 +235,7 @@ async fn a_sitemap_is_imported_without_a_token_and_only_from_an_allowed_address(
 async fn export_respects_the_residency_of_a_removed_account() {
     let owners = Arc::new(Owners::default());
     let mut fra = node(&owners);
-    fra.cluster = Arc::new(WithoutAccount(fra.cluster.clone(), "web-us"));
+    fra.context.cluster = Arc::new(WithoutAccount(fra.context.cluster.clone(), "web-us"));
     let partial = call(&fra, v1::StartExportRequest::default()).await.unwrap();
     assert_eq!(partial.excluded_accounts, ["web-us"]);
 }
@@ -241,7 +249,8 @@ async fn export_names_the_private_queues() {
             queue.staff.private = id.as_str() == "city-zh";
         }
     });
-    let header = restarted(&node.context).header(&BTreeSet::new()).unwrap();
+    let header =
+        restarted(&with_neighbors(node, &Arc::default())).header(&BTreeSet::new()).unwrap();
     assert_eq!(header.private_queues, ["city-zh"]);
 }
 
@@ -256,17 +265,17 @@ async fn number_that_was_erased_in_another_spelling_is_not_imported() {
     let fake = Fake::start(move |call| with_conversations(call, &conversations, &json!([]))).await;
     let owners = Arc::new(Owners::default());
     let info = ChannelInfo { adapter: "whatsapp".to_owned(), ..ChannelInfo::default() };
-    owners.channels.accounts.lock().insert("mail-de".to_owned(), info);
-    let context = node(&owners);
+    let node = node(&owners);
+    node.lower.add_account("mail-de", info);
     let mut writes = kit::Transaction::default();
     let id =
         ports::requests::shared_records::customer_records::identity_id("mail-de", "+15550100001");
     writes.put(&kit::recovery::erasures::Tombstone { erased_wall_ms: 1, id });
-    let cell = context.cluster.account_cells("mail-de").unwrap()[0];
-    context.store.commit(cell, writes).await.unwrap().unwrap();
+    let cell = node.context.cluster.account_cells("mail-de").unwrap()[0];
+    node.context.store.commit(cell, writes).await.unwrap().unwrap();
 
-    let id = call(&context, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
-    let service = restarted(&context);
+    let id = call(&node, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
+    let service = restarted(&node);
     while fire(&service, &id).await.is_some() {}
     let threads = owners.threads.lock();
     let imported = Vec::from_iter(threads.iter().map(|thread| &thread.customer.address));
@@ -291,15 +300,15 @@ async fn customers_of_messengers_get_the_addresses_that_the_adapters_report() {
     ]);
     let fake = Fake::start(move |call| with_conversations(call, &conversations, &json!([]))).await;
     let owners = Arc::new(Owners::default());
+    let node = node(&owners);
     for (account, adapter) in
         [("web-us", "whatsapp"), ("web-de", "twilio"), ("mail-de", "telegram")]
     {
         let info = ChannelInfo { adapter: adapter.to_owned(), ..ChannelInfo::default() };
-        owners.channels.accounts.lock().insert(account.to_owned(), info);
+        node.lower.add_account(account, info);
     }
-    let context = node(&owners);
-    let id = call(&context, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
-    let service = restarted(&context);
+    let id = call(&node, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
+    let service = restarted(&node);
     while fire(&service, &id).await.is_some() {}
     let threads = owners.threads.lock();
     let customers = threads.iter().map(|thread| &thread.customer);
@@ -330,11 +339,11 @@ async fn renamed_reply_and_article_keep_their_names_in_a_second_import() {
     });
     let fake = fake.await;
     let owners = Arc::new(Owners::default());
-    let context = node(&owners);
+    let node = node(&owners);
     for given in ["old", "new"] {
         *name.lock() = given;
-        let import = call(&context, start_request(&fake, TOKEN)).await.unwrap().import.unwrap();
-        while fire(&restarted(&context), &import.import_id).await.is_some() {}
+        let import = call(&node, start_request(&fake, TOKEN)).await.unwrap().import.unwrap();
+        while fire(&restarted(&node), &import.import_id).await.is_some() {}
     }
     let items = owners.items.lock();
     let names = items.iter().filter_map(|item| match item {

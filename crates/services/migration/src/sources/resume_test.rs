@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::response::Response;
-use kit::ServiceContext;
 use parking_lot::Mutex;
 use proto_api::v1::ErrorReason;
 use serde_json::{Value, json};
 
 use super::fake_test::{Call, Fake, TOKEN, ok, reply};
-use super::pull_test::{Owners, call, fire, node, restarted, secrets};
+use super::pull_test::{Node, Owners, call, fire, node, restarted, secrets};
 use crate::v1::{self, Import, ImportSource, ImportState, SourceKind};
 
 const TICKETS: u64 = 120;
@@ -108,7 +107,7 @@ fn content(call: &Call, path: &str) -> Response {
 struct Setup {
     zendesk: Arc<Mutex<Zendesk>>,
     owners: Arc<Owners>,
-    context: ServiceContext,
+    node: Node,
     fake: Fake,
 }
 
@@ -118,7 +117,7 @@ impl Setup {
         let shared = zendesk.clone();
         let fake = Fake::start(move |call| shared.lock().answer(call)).await;
         let owners = Arc::new(Owners::default());
-        Self { zendesk, context: node(&owners), owners, fake }
+        Self { zendesk, node: node(&owners), owners, fake }
     }
 
     fn source(&self, client_id: &str) -> ImportSource {
@@ -142,7 +141,7 @@ impl Setup {
 
     /// Runs an import until it has no timer. Its leader changes after every tenth step.
     async fn run(&self, id: &str) -> Import {
-        let mut service = restarted(&self.context);
+        let mut service = restarted(&self.node);
         for step in 1.. {
             let Some(job) = fire(&service, id).await else { break };
             let mut zendesk = self.zendesk.lock();
@@ -152,7 +151,7 @@ impl Setup {
                 zendesk.exports_this_minute = 0;
             }
             if step % 10 == 0 {
-                service = restarted(&self.context);
+                service = restarted(&self.node);
             }
         }
         service.job(id).await.unwrap().value.progress.unwrap()
@@ -164,7 +163,7 @@ impl Setup {
         let ids = BTreeSet::from_iter(threads.iter().map(|thread| &thread.id));
         assert_eq!([ids.len(), threads.len()], [TICKETS as usize; 2]);
         assert_eq!(*self.owners.files.lock(), [r#""content""#; TICKETS as usize]);
-        assert_eq!((import.skipped_items, secrets(&self.context)), (0, 0));
+        assert_eq!((import.skipped_items, secrets(&self.node)), (0, 0));
         let zendesk = self.zendesk.lock();
         let mut exports = zendesk.delivered.iter().filter(|(path, _)| path.contains("incremental"));
         assert!(exports.all(|(_, count)| *count == 1));
@@ -174,7 +173,7 @@ impl Setup {
 #[tokio::test]
 async fn all_tickets_arrive_once_although_tokens_expire_within_pages_and_downloads() {
     let setup = Setup::new(17).await;
-    let started = call(&setup.context, setup.request(CLIENT_ID, TOKEN)).await.unwrap();
+    let started = call(&setup.node, setup.request(CLIENT_ID, TOKEN)).await.unwrap();
     let done = setup.run(&started.import.unwrap().import_id).await;
     setup.assert_complete(&done);
     let zendesk = setup.zendesk.lock();
@@ -197,7 +196,7 @@ async fn token_is_renewed_a_minute_before_it_expires() {
 #[tokio::test]
 async fn wrong_secret_is_refused_with_zendesks_code_and_without_the_secret() {
     let setup = Setup::new(17).await;
-    let refused = call(&setup.context, setup.request(CLIENT_ID, "hunter2")).await.unwrap_err();
+    let refused = call(&setup.node, setup.request(CLIENT_ID, "hunter2")).await.unwrap_err();
     assert!(refused.message.contains("invalid_client"), "{}", refused.message);
     assert!(!refused.message.contains("hunter2"));
 }
@@ -208,21 +207,21 @@ async fn import_whose_token_has_expired_continues_at_its_cursor_with_another_cre
     for life in [126, 135] {
         let setup = Setup::new(u32::MAX).await;
         setup.zendesk.lock().tokens.insert("Bearer given".to_owned(), life);
-        let started = call(&setup.context, setup.request("", "given")).await.unwrap();
+        let started = call(&setup.node, setup.request("", "given")).await.unwrap();
         let import_id = started.import.unwrap().import_id;
         assert_eq!(setup.run(&import_id).await.state(), ImportState::Failed);
-        assert_eq!((setup.owners.threads.lock().len(), secrets(&setup.context)), (50, 0));
+        assert_eq!((setup.owners.threads.lock().len(), secrets(&setup.node)), (50, 0));
 
         let mut request = v1::ContinueImportRequest {
             import_id: import_id.clone(),
             token: "given".to_owned(),
             ..Default::default()
         };
-        let refused = call(&setup.context, request.clone()).await.unwrap_err();
+        let refused = call(&setup.node, request.clone()).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
         CLIENT_ID.clone_into(&mut request.client_id);
         TOKEN.clone_into(&mut request.token);
-        call(&setup.context, request).await.unwrap();
+        call(&setup.node, request).await.unwrap();
         let done = setup.run(&import_id).await;
         setup.assert_complete(&done);
         assert!(done.counts.iter().any(|count| count.added == TICKETS));
@@ -235,6 +234,6 @@ async fn import_whose_token_has_expired_continues_at_its_cursor_with_another_cre
 async fn short_outage_skips_no_ticket() {
     let setup = Setup::new(u32::MAX).await;
     setup.zendesk.lock().outage = 12;
-    let started = call(&setup.context, setup.request(CLIENT_ID, TOKEN)).await.unwrap();
+    let started = call(&setup.node, setup.request(CLIENT_ID, TOKEN)).await.unwrap();
     setup.assert_complete(&setup.run(&started.import.unwrap().import_id).await);
 }

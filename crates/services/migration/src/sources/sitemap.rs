@@ -11,7 +11,7 @@ mod page;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::portable::Item;
+use interchange::Item;
 use tokio::time::timeout;
 use url::Url;
 

@@ -1,7 +1,7 @@
 //! Tests the reader of sitemaps against a small help site.
 
 use axum::response::Response;
-use kit::portable::Item;
+use interchange::Item;
 
 use super::fake_test::{Call, Fake, reply};
 use crate::source::Batch;

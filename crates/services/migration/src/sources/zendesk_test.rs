@@ -3,7 +3,7 @@
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kit::portable::{Author, Item, Mailbox, Outcome, Priority, Status};
+use interchange::{Author, Item, Mailbox, Outcome, Priority, Status};
 use serde_json::{Value, json};
 
 use super::fake_test::{Call, Fake, TOKEN, ok, reply, skipped, threads};

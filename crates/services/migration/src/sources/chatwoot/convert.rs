@@ -1,6 +1,6 @@
 //! Converts Chatwoot's agents, contacts, conversations and articles to items.
 
-use kit::portable::{
+use interchange::{
     Article, Author, Customer, File, Identity, Item, Mail, Mailbox, Message, Staff, Status, Thread,
 };
 use serde_json::Value;

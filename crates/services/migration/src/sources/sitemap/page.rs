@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use html5gum::{StartTag, Token};
+use interchange::Article;
 use kit::hex;
-use kit::portable::Article;
 use ring::digest;
 use url::Url;
 

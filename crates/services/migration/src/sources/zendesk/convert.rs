@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use channel_adapter::html;
-use kit::portable::{
+use interchange::{
     Article, Author, CannedReply, Customer, File, Identity, Item, Mail, Mailbox, Message, Staff,
     Status, Thread,
 };
