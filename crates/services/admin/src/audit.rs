@@ -22,6 +22,7 @@ mod placement;
 use std::io;
 use std::sync::Arc;
 
+use customers::Customers;
 use kit::{Registry, ServiceContext};
 
 pub use log::METRICS;
@@ -35,7 +36,8 @@ kit::include_messages!("antiphon.audit", stored);
 pub async fn register(
     context: &ServiceContext,
     registry: &mut Registry,
+    customers: Arc<Customers>,
 ) -> io::Result<Arc<dyn ports::AuditLog>> {
     registry.serve(&v1::SCHEMA, &[list::declare], context.store.clone());
-    Ok(log::Log::start(context, &registry.metrics).await?)
+    Ok(log::Log::start(context, customers, &registry.metrics).await?)
 }

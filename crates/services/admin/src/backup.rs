@@ -53,6 +53,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use files::Files;
 use kit::{PeerHandler, Registry, ServiceContext};
 use ports::SnapshotView;
 use types::ids::MachineVersion;
@@ -168,6 +169,7 @@ pub trait Replicas: Send + Sync + 'static {
 struct Service {
     context: ServiceContext,
     replicas: Arc<dyn Replicas>,
+    attachments: Arc<dyn writer::Attachments>,
     jobs: jobs::Jobs,
     pacer: format::Pacer,
     volumes: storage::Volumes,
@@ -176,8 +178,12 @@ struct Service {
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc<dyn Replicas>) {
-    kit::use_links!(registry, context.links, [stored_files]);
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    replicas: Arc<dyn Replicas>,
+    files: Arc<Files>,
+) {
     context.names_sites::<stored::Settings>(
         |record, rename| {
             if let Some(settings) = &mut record.settings {
@@ -194,7 +200,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc
         },
         |_, _| Some("a destination of the data export is at the site: change it".to_owned()),
     );
-    start(context, registry, replicas);
+    start(context, registry, replicas, files);
 }
 
 fn rename_site(
@@ -210,10 +216,12 @@ fn start(
     context: &ServiceContext,
     registry: &mut Registry,
     replicas: Arc<dyn Replicas>,
+    attachments: Arc<dyn writer::Attachments>,
 ) -> Arc<Service> {
     let service = Arc::new_cyclic(|service| Service {
         context: context.clone(),
         replicas,
+        attachments,
         jobs: jobs::Jobs::new(service.clone()),
         pacer: format::Pacer::in_background(&context.env),
         volumes: storage::Volumes::default(),

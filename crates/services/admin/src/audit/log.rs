@@ -10,8 +10,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use customers::{Customers, contact_address};
 use futures::future::join_all;
-use kit::{ServiceContext, Transaction, contact_address};
+use kit::{ServiceContext, Transaction};
 use parking_lot::Mutex;
 use platform::telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 use ports::{AuditEvent, AuditLog, ProblemSource, Quota};
@@ -102,6 +103,7 @@ fn principal_of(stored: &StoredEntry) -> &str {
 /// The implementation of [`AuditLog`].
 pub(crate) struct Log {
     context: ServiceContext,
+    customers: Arc<Customers>,
     factory: EntryFactory,
     admission: Mutex<Admission>,
     pending: Mutex<Pending>,
@@ -136,7 +138,7 @@ impl AuditLog for Log {
     async fn customer_id(&self, account: &str, address: &str) -> Option<String> {
         match account {
             "" => contact_address(address),
-            _ => Some(self.context.identity(account, address).await.customer),
+            _ => Some(self.customers.identity(account, address).await.customer),
         }
     }
 
@@ -163,6 +165,7 @@ impl Log {
     /// Loads the buffer file and starts the background task, which ends with the node.
     pub(crate) async fn start(
         context: &ServiceContext,
+        customers: Arc<Customers>,
         metrics: &Registry,
     ) -> io::Result<Arc<Self>> {
         let (file, entries) = BufferFile::load(context.env.disk.clone(), &context.data_dir).await?;
@@ -177,6 +180,7 @@ impl Log {
         register(metrics, &dropped);
         let log = Arc::new(Self {
             context: context.clone(),
+            customers,
             factory: EntryFactory::new(context),
             admission: Mutex::new(Admission::new(Instant::now())),
             suppressed: Mutex::new(0),

@@ -40,7 +40,8 @@ async fn node_with(config: Config) -> (ServiceContext, Arc<MemoryStore>) {
 /// Starts a log, which stops with the returned context.
 async fn start(context: &ServiceContext) -> (Arc<Log>, ServiceContext) {
     let context = ServiceContext { stop: context.stop.child_token(), ..context.clone() };
-    let log = Log::start(&context, &Registry::new()).await.unwrap();
+    let customers = customers::testing::start(&context, &mut kit::Registry::default());
+    let log = Log::start(&context, customers, &Registry::new()).await.unwrap();
     (log, context)
 }
 

@@ -58,7 +58,7 @@ impl Replayer {
     }
 
     async fn repeat(&self, kind: &str, endings: &[Ending]) -> Result<(), Refusal> {
-        let repeater = self.0.links.repeaters.lock().get(kind).and_then(Weak::upgrade);
+        let repeater = self.0.extensions.repeaters.lock().get(kind).and_then(Weak::upgrade);
         if let Some(repeater) = &repeater {
             repeater.repeat(endings).await?;
         }

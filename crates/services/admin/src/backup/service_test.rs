@@ -10,16 +10,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use files::StoredFile;
 use kit::testing::reachable_node;
 use kit::{
     CONTROL_GROUP, HOUR_MS, OutboundPause, PeerHandler, Peers, Registry, Runner, ServiceContext,
-    Snapshot, StoredFile, StoredFiles, Transaction,
+    Snapshot, Transaction,
 };
 use parking_lot::Mutex;
 use platform::memory::{self, ManualClock, MemoryDisk};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal, Role};
-use service_testkit::{DoubtfulClock, TestNode, deref_to_node, provide, root_as};
+use service_testkit::{DoubtfulClock, TestNode, deref_to_node, root_as};
 use tokio::time::sleep;
 use types::ids::{MachineVersion, SiteId};
 use types::routing_config::Residency;
@@ -28,6 +29,7 @@ use types::version::NEWEST_VERSION;
 use crate::backup::mark::MARK_FILE;
 use crate::backup::storage::write_file;
 use crate::backup::v1::{BackupState, VerificationState};
+use crate::backup::writer::Attachments;
 use crate::backup::{
     BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, StoredBackup, v1,
 };
@@ -106,11 +108,7 @@ impl Replicas for World {
 }
 
 #[async_trait::async_trait]
-impl StoredFiles for World {
-    fn depend_on(&self, _: &str) -> bool {
-        false
-    }
-
+impl Attachments for World {
     /// Returns pages of two files.
     fn list(&self, _: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
         let file =
@@ -184,8 +182,8 @@ impl Fixture {
         let mut node = TestNode::new(env, platform::config::Config::default());
         adjust(&mut node);
         let world = Arc::<World>::default();
-        provide!(node, world, [stored_files]);
-        let service = crate::backup::start(&node.context, &mut node.registry, world.clone());
+        let service =
+            crate::backup::start(&node.context, &mut node.registry, world.clone(), world.clone());
         Self { node, service, world, disk }
     }
 
@@ -755,7 +753,7 @@ async fn node_that_has_dropped_the_least_history_writes_and_the_rest_is_reported
     let mut context = node.context.clone();
     let other = Arc::<World>::default();
     context.node_name = NODES[1].to_owned();
-    crate::backup::register(&context, &mut Registry::default(), other.clone());
+    crate::backup::start(&context, &mut Registry::default(), other.clone(), node.world.clone());
     let mut shared = settings();
     shared.destination.get_or_insert_default().shared = true;
     node.configure(shared).await.unwrap();
@@ -900,7 +898,12 @@ async fn node_that_lacks_a_shared_destination_reports_it_and_never_writes() {
     other.node_name = NODES[1].to_owned();
     other.problems = ports::Problems::default();
     other.env.disk = Arc::new(own_disk.clone());
-    crate::backup::register(&other, &mut Registry::default(), Arc::<World>::default());
+    crate::backup::start(
+        &other,
+        &mut Registry::default(),
+        Arc::<World>::default(),
+        node.world.clone(),
+    );
     let mut shared = settings();
     shared.destination.get_or_insert_default().shared = true;
     node.configure(shared).await.unwrap();

@@ -13,12 +13,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use files::{Files, StoredFile};
 use futures::{StreamExt as _, stream};
-use kit::{CONTROL_GROUP, Snapshot, StoredFile, Transaction, group_name};
+use kit::{CONTROL_GROUP, Snapshot, Transaction, group_name};
 use parking_lot::Mutex;
 use platform::{CreateMode, DiskQueue, OpenFileOptions};
 use ports::{RecordReplica, Scope};
 use prost::Message as _;
+use proto_api::v1::Refusal;
 use records::Query;
 
 use crate::backup::format::{CONCURRENT_REQUESTS, ObjectNames, Objects};
@@ -40,6 +42,27 @@ const MISSING_FILES_MAX: u32 = 100;
 const PAGE_FILES: u16 = 1_024;
 /// The number of subdirectories for attachments. Only one of them is listed at a time.
 const SHARDS: u64 = 256;
+
+/// What a backup reads from [`Files`]. Tests replace it, to choose the IDs and to make a file unreadable.
+#[async_trait::async_trait]
+pub(crate) trait Attachments: Send + Sync {
+    /// See [`Files::list`].
+    fn list(&self, records: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal>;
+
+    /// See [`Files::read`].
+    async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal>;
+}
+
+#[async_trait::async_trait]
+impl Attachments for Files {
+    fn list(&self, records: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
+        Files::list(self, records, cursor)
+    }
+
+    async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal> {
+        Files::read(self, cell, id).await
+    }
+}
 
 /// Returns true if a page ends with this record ID. Because nothing else decides that, a new or
 /// deleted attachment changes only its own page.
@@ -304,7 +327,7 @@ impl PartWriter<'_> {
         let mut page = Vec::new();
         let mut cursor = String::new();
         loop {
-            let source = self.service.context.links.stored_files.get()?;
+            let source = self.service.attachments.clone();
             let records = replica.records();
             let list = move || records.read(|records| source.list(&Snapshot(records), &cursor));
             let (files, next) = self.objects.pacer.run(list).await.map_err(io::Error::other)??;
@@ -372,8 +395,7 @@ impl PartWriter<'_> {
         if same.is_some() {
             return Ok(same);
         }
-        let source = self.service.context.links.stored_files.get()?;
-        let Some(data) = source.read(self.group, &file.id).await? else {
+        let Some(data) = self.service.attachments.read(self.group, &file.id).await? else {
             return Ok(None);
         };
         let number = self.next_number.fetch_add(1, Relaxed);

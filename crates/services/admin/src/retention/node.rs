@@ -249,7 +249,7 @@ impl Service {
     }
 
     pub(crate) fn local_copies(&self) -> Vec<Arc<dyn LocalCopies>> {
-        let services = self.context.links.local_copies.lock();
+        let services = self.context.extensions.local_copies.lock();
         services.iter().filter_map(Weak::upgrade).collect()
     }
 

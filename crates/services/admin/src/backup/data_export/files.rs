@@ -227,7 +227,7 @@ impl Service {
         job: &WriteTables,
     ) -> Result<u32> {
         let records = self.records_at(group, job.revision).await?;
-        let tables = self.context.links.export_tables.lock().clone();
+        let tables = self.context.extensions.export_tables.lock().clone();
         if group == CONTROL_GROUP {
             let names = self.names(&Snapshot(records))?;
             let directory = create_directory(root, "names", group).await?;

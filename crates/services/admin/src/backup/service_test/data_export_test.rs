@@ -87,7 +87,7 @@ impl Fixture {
     /// Creates a node that has exported a note on each of two days.
     async fn exporting() -> Self {
         let node = Self::new();
-        node.context.links.export_tables.lock().push(NOTES);
+        node.context.extensions.export_tables.lock().push(NOTES);
         node.lead();
         node.put_note("a", 1, "one").await;
         node.put_note("b", 2, "two").await;
