@@ -1,7 +1,7 @@
 //! The client for OpenAI-compatible endpoints, and the features with which a model assists agents.
 //!
-//! `settings` stores the endpoints and the enabled features. `client` provides `Links.models` to
-//! every service: it selects an endpoint by residency, and guards it with a circuit breaker.
+//! `settings` stores the endpoints and the enabled features. `client` has [`Models`], which selects
+//! an endpoint by residency and guards it with a circuit breaker. `prompt` has its requests and replies.
 //! `protocol` and `audio` have the formats, and `model` the other pure rules. `drafts` suggests
 //! replies and summaries, and `translations` translates messages and keeps the originals.
 //!
@@ -9,28 +9,32 @@
 //! unless an agent sends it.
 
 mod audio;
-mod client;
+pub(crate) mod client;
 mod drafts;
 mod metrics;
 mod model;
+pub(crate) mod prompt;
 mod protocol;
 #[cfg(test)]
 mod service_test;
 mod settings;
+#[cfg(any(test, debug_assertions))]
+pub mod testing;
 mod translations;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{
-    Dialogue, Models, PersonalData, Registry, ServiceContext, not_allowed, principal, require,
-};
+use kit::{PersonalData, Registry, ServiceContext, not_allowed, principal, require};
 use ports::requests::errors::internal;
 use proto_api::v1::{
     ConversationSummary, Refusal, SupervisorServiceGetTranscriptRequest,
     SupervisorServiceGetTranscriptResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
+use tickets::{Dialogue, Tickets};
+
+use crate::{Knowledge, Models};
 
 pub use metrics::METRICS;
 
@@ -40,14 +44,22 @@ kit::include_messages!("antiphon.assist", stored);
 /// short deadline would then open the circuit for all callers.
 const MODEL_TIMEOUT: Duration = Duration::from_secs(9);
 
+/// What the service needs besides its context.
+pub(crate) struct Deps {
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) models: Arc<Models>,
+    pub(crate) knowledge: Arc<Knowledge>,
+}
+
 struct Assist {
     context: ServiceContext,
-    client: Arc<client::Client>,
+    tickets: Arc<Tickets>,
+    models: Arc<Models>,
+    knowledge: Arc<Knowledge>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [dialogues]);
+pub(crate) fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) {
     context.names_sites::<stored::Settings>(
         |settings, rename| {
             rename.apply(settings.endpoints.iter_mut().flat_map(|endpoint| &mut endpoint.sites));
@@ -58,7 +70,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
             Some(format!("the model endpoint {name} lists the site: change its sites"))
         },
     );
-    let assist = Assist::start(context, &registry.metrics);
+    let assist = Assist::start(context, deps);
     registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }
 
@@ -66,15 +78,11 @@ const HANDLERS: &[kit::Declare<Arc<Assist>>] =
     &[settings::declare, drafts::declare, translations::declare];
 
 impl Assist {
-    fn start(
-        context: &ServiceContext,
-        metrics: &platform::telemetry::metrics::Registry,
-    ) -> Arc<Self> {
-        let client = Arc::new(client::Client::new(context.clone(), metrics));
-        (context.links.models).set(&(client.clone() as Arc<dyn Models>));
-        let assist = Arc::new(Self { context: context.clone(), client });
+    fn start(context: &ServiceContext, deps: Deps) -> Arc<Self> {
+        let Deps { tickets, models, knowledge } = deps;
+        let assist = Arc::new(Self { context: context.clone(), tickets, models, knowledge });
         let personal_data: Arc<dyn PersonalData> = assist.clone();
-        (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+        (context.extensions.personal_data.lock()).push(Arc::downgrade(&personal_data));
         assist
     }
 
@@ -111,8 +119,7 @@ impl Assist {
             return Ok(None);
         }
         require(conversation_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
-        let dialogues = self.context.links.dialogues.get()?;
-        dialogues.latest(ticket_id, principal(call)?).await.map(Some)
+        self.tickets.dialogue(ticket_id, principal(call)?).await.map(Some)
     }
 
     /// Returns a conversation whose transcript the caller may read.

@@ -43,10 +43,15 @@ mod worker;
 
 use std::sync::Arc;
 
+use channels::Channels;
+use customers::Customers;
 use external_api::v1 as wire;
 use kit::{PersonalData, Registry, ServiceContext};
 pub use metrics::METRICS;
 use ports::AuditLog;
+use tickets::Tickets;
+
+use crate::{Knowledge, Models};
 
 kit::include_messages!("antiphon.bots", stored);
 
@@ -57,29 +62,55 @@ mod external_api {
     }
 }
 
+/// What the service needs besides its context.
+pub(crate) struct Deps {
+    pub(crate) customers: Arc<Customers>,
+    pub(crate) channels: Arc<Channels>,
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) models: Arc<Models>,
+    pub(crate) knowledge: Arc<Knowledge>,
+}
+
 /// The service's state on one node.
 struct Service {
     context: ServiceContext,
+    customers: Arc<Customers>,
+    channels: Arc<Channels>,
+    tickets: Arc<Tickets>,
+    models: Arc<Models>,
+    knowledge: Arc<Knowledge>,
     breakers: answers::Breakers,
     clients: external::Clients,
     metrics: metrics::Metrics,
 }
 
+impl Service {
+    fn new(context: &ServiceContext, registry: &Registry, deps: Deps) -> Self {
+        let Deps { customers, channels, tickets, models, knowledge } = deps;
+        Self {
+            context: context.clone(),
+            customers,
+            channels,
+            tickets,
+            models,
+            knowledge,
+            breakers: answers::Breakers::default(),
+            clients: external::Clients::default(),
+            metrics: metrics::Metrics::new(&registry.metrics),
+        }
+    }
+}
+
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, audit: Arc<dyn AuditLog>) {
-    kit::use_links!(
-        registry,
-        context.links,
-        [channels, crm, dialogues, knowledge, models, tickets]
-    );
-    let service = Arc::new(Service {
-        context: context.clone(),
-        breakers: answers::Breakers::default(),
-        clients: external::Clients::default(),
-        metrics: metrics::Metrics::new(&registry.metrics),
-    });
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: Deps,
+    audit: Arc<dyn AuditLog>,
+) {
+    let service = Arc::new(Service::new(context, registry, deps));
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    (context.extensions.personal_data.lock()).push(Arc::downgrade(&personal_data));
     registry.workers.push(service.clone());
     registry.jobs.push(service.clone());
     registry.jobs.push(Arc::new(worker::Sweeper(context.clone())));

@@ -19,14 +19,19 @@ mod portable;
 mod quotas;
 mod read;
 mod restored;
-mod search;
+pub(crate) mod search;
 #[cfg(test)]
 mod service_test;
 mod votes;
 
 use std::sync::Arc;
 
-use kit::{Knowledge, PersonalData, Registry, ServiceContext, StaffDirectory};
+use contact::Widgets;
+use files::Files;
+use files::assets::Sweeper;
+use kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+
+use crate::Models;
 
 pub use document::Document;
 pub use images::IMAGE_BYTES_MAX;
@@ -37,32 +42,43 @@ pub use search::variants::Variant;
 
 kit::include_messages!("antiphon.knowledge", stored);
 
-/// The state of the service on one node.
-struct Service {
+/// What the service needs besides its context.
+pub(crate) struct Deps {
+    pub(crate) staff: Arc<dyn StaffDirectory>,
+    pub(crate) files: Arc<Files>,
+    pub(crate) widgets: Arc<Widgets>,
+    pub(crate) models: Arc<Models>,
+}
+
+/// The knowledge base on one node.
+pub struct Knowledge {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    files: Arc<Files>,
+    widgets: Arc<Widgets>,
+    models: Arc<Models>,
     cache: search::Cache,
     budgets: budget::Budgets,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [kept_files, models, widgets]);
-    let service = Service::new(context, staff);
-    let link: Arc<dyn Knowledge> = service.clone();
-    context.links.knowledge.set(&link);
-    context.links.reply_sources.set(&(service.clone() as _));
-    context.links.portable_articles.set(&(service.clone() as _));
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: Deps,
+) -> Arc<Knowledge> {
+    let service = Knowledge::new(context, deps);
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
     context.problems.add_source(&service);
     context.repeats_endings(restored::KIND, &service);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
-    registry.routes.push(help::router(service));
-    registry.jobs.push(Arc::new(files::assets::Sweeper::<stored::Image>::new(context)));
+    registry.routes.push(help::router(service.clone()));
+    registry.jobs.push(Arc::new(Sweeper::<stored::Image>::new(service.files.clone())));
+    service
 }
 
-const HANDLERS: &[kit::Declare<Arc<Service>>] = &[
+pub(crate) const HANDLERS: &[kit::Declare<Arc<Knowledge>>] = &[
     edit::declare,
     search::failed_searches::declare,
     images::declare,
@@ -71,11 +87,15 @@ const HANDLERS: &[kit::Declare<Arc<Service>>] = &[
     votes::declare,
 ];
 
-impl Service {
-    fn new(context: &ServiceContext, staff: Arc<dyn StaffDirectory>) -> Arc<Self> {
+impl Knowledge {
+    pub(crate) fn new(context: &ServiceContext, deps: Deps) -> Arc<Self> {
+        let Deps { staff, files, widgets, models } = deps;
         Arc::new(Self {
             context: context.clone(),
             staff,
+            files,
+            widgets,
+            models,
             cache: search::Cache::default(),
             budgets: budget::Budgets::new(context.env.memory),
         })

@@ -1,7 +1,7 @@
 //! The bodies of `/audio/speech` and `/audio/transcriptions`. Responses are untrusted.
 
 use bytes::{BufMut as _, Bytes};
-use kit::{SpokenSegment, Transcription, one_line};
+use kit::one_line;
 use reqwest::RequestBuilder;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::multipart::{Form, Part};
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::assist::protocol::Operation;
 use crate::assist::stored::Endpoint;
+use crate::{SpokenSegment, Transcription};
 
 const DEFAULT_VOICE: &str = "alloy";
 /// The longest text of a transcription. Ten minutes of speech have about 10 KB.

@@ -8,10 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::{
-    ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, SecretPurpose, ServiceContext,
-    Transcription, account_config, not_allowed,
-};
+use kit::{CircuitBreaker, SecretPurpose, ServiceContext, account_config, not_allowed};
 use parking_lot::Mutex;
 use platform::outbound::http::{Clients, asked_delay, read_body, root_cause};
 use ports::requests::errors::{field_invalid, refusal};
@@ -26,6 +23,7 @@ use crate::assist::metrics::Metrics;
 use crate::assist::protocol::{EmbeddingRequest, Operation, reported_tokens};
 use crate::assist::stored::Endpoint;
 use crate::assist::{model, settings};
+use crate::{ChatReply, ChatRequest, Embeddings, Transcription};
 
 /// The most requests that a node has in progress for one operation of one endpoint.
 pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 32;
@@ -78,7 +76,11 @@ struct Gate {
     permits: Semaphore,
 }
 
-pub(crate) struct Client {
+/// Calls the configured model endpoints, each behind a circuit breaker.
+///
+/// Calls return `NOT_ALLOWED` if no endpoint may receive the account's data, and `NODE_UNREACHABLE`
+/// if the endpoint fails, is too slow, returns garbage or has an open circuit.
+pub struct Models {
     context: ServiceContext,
     http: Clients,
     /// By endpoint name and operation.
@@ -86,7 +88,7 @@ pub(crate) struct Client {
     metrics: Metrics,
 }
 
-impl Client {
+impl Models {
     pub(crate) fn new(
         context: ServiceContext,
         metrics: &platform::telemetry::metrics::Registry,
@@ -263,19 +265,22 @@ impl Client {
     }
 }
 
-#[async_trait::async_trait]
-impl Models for Client {
-    async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
+impl Models {
+    /// Requests a chat completion.
+    pub async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
         let endpoints = self.endpoints::<ChatRequest>(Some(&request.account))?;
         (self.first_success(&endpoints, request, request.timeout)).await
     }
 
-    fn embedding_model(&self, account: Option<&str>) -> Option<String> {
+    /// Returns the embedding model that may receive an account's data, from the local replica.
+    /// `None` as the account stands for text that has no residency, such as articles.
+    pub fn embedding_model(&self, account: Option<&str>) -> Option<String> {
         let endpoints = self.endpoints::<EmbeddingRequest>(account).ok()?;
         endpoints.into_iter().next().map(|endpoint| endpoint.embedding_model)
     }
 
-    async fn embed(
+    /// Computes the embeddings of at most 64 texts with [`Self::embedding_model`].
+    pub async fn embed(
         &self,
         account: Option<&str>,
         texts: &[String],
@@ -296,11 +301,13 @@ impl Models for Client {
         (self.first_success(&endpoints, &EmbeddingRequest(texts), timeout)).await
     }
 
-    fn can_speak(&self) -> bool {
+    /// Returns true if an endpoint has a speech model, according to the local replica.
+    pub fn can_speak(&self) -> bool {
         self.endpoints::<SpeechRequest>(None).is_ok_and(|endpoints| !endpoints.is_empty())
     }
 
-    async fn speak(&self, text: &str, timeout: Duration) -> Result<Bytes, Refusal> {
+    /// Reads out a text that has no residency, such as a prompt, and returns a WAV file.
+    pub async fn speak(&self, text: &str, timeout: Duration) -> Result<Bytes, Refusal> {
         let endpoints = self.endpoints::<SpeechRequest>(None)?;
         if endpoints.is_empty() {
             return Err(not_allowed("no model endpoint has a speech model; an admin can set one"));
@@ -308,12 +315,17 @@ impl Models for Client {
         self.first_success(&endpoints, &SpeechRequest(text), timeout).await
     }
 
-    fn can_transcribe(&self, account: &str) -> bool {
+    /// Returns true if an endpoint with a transcription model may receive an account's data.
+    pub fn can_transcribe(&self, account: &str) -> bool {
         let endpoints = self.endpoints::<TranscriptionRequest>(Some(account));
         endpoints.is_ok_and(|endpoints| !endpoints.is_empty())
     }
 
-    async fn transcribe(
+    /// Transcribes a WAV file. If the language tag is empty, the model detects the language.
+    ///
+    /// # Errors
+    /// Also returns `NOT_ALLOWED` if every endpoint rejects this file, so that a retry is futile.
+    pub async fn transcribe(
         &self,
         account: &str,
         wav: Bytes,

@@ -5,15 +5,14 @@
 
 use std::sync::Arc;
 
-use kit::{
-    ArticleMatch, ArticleQuery, ChatRequest, Dialogue, Models as _, agent_profile, not_allowed,
-    principal,
-};
+use kit::{agent_profile, not_allowed, principal};
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{ErrorReason, Message, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use tickets::Dialogue;
 
 use crate::assist::{Assist, model, require_enabled, settings, v1};
+use crate::{ArticleMatch, ArticleQuery, ChatRequest};
 
 /// How many of the latest transcript items are read.
 const ITEMS_MAX: u32 = 100;
@@ -48,7 +47,7 @@ async fn options(
         Some(ticket) => (ticket.account, ticket.language),
         None => assist.readable(id, call).await.map(|found| (found.account, found.language))?,
     };
-    let endpoints = (assist.client).endpoints::<ChatRequest>(Some(&account))?;
+    let endpoints = assist.models.endpoints::<ChatRequest>(Some(&account))?;
     let agent = agent_profile(&config, &principal(call)?.agent);
     let language = Some(language).filter(|tag| model::is_language(&config, tag));
     let is_foreign = (agent.zip(language.as_ref()))
@@ -79,8 +78,7 @@ async fn of_conversation(
     call: &ForwardCall,
 ) -> Result<Dialogue, Refusal> {
     let conversation = assist.readable(id, call).await?;
-    let dialogues = assist.context.links.dialogues.get()?;
-    match dialogues.latest(id, principal(call)?).await {
+    match assist.tickets.dialogue(id, principal(call)?).await {
         Err(refused) if refused.reason() == ErrorReason::NotFound => {}
         found => return found,
     }
@@ -138,10 +136,7 @@ async fn articles(assist: &Assist, dialogue: &Dialogue, messages: &[Message]) ->
         limit: ARTICLES_MAX,
         record_miss: false,
     };
-    let mut found = match assist.context.links.reply_sources.get() {
-        Ok(Some(hook)) => hook.sources(&query).await.unwrap_or_default(),
-        Ok(None) | Err(_) => Vec::new(),
-    };
+    let mut found = assist.knowledge.search_public(&query).await.unwrap_or_default();
     found.retain(|article| article.confidence_percent >= CONFIDENCE_PERCENT_MIN);
     found
 }
@@ -157,7 +152,7 @@ async fn suggest(
         latest_messages(assist, &request.ticket_id, &request.conversation_id, call).await?;
     let articles = articles(assist, &dialogue, &messages).await;
     let prompt = model::suggestion_prompt(&dialogue.account, &language, &messages, &articles);
-    let reply = assist.client.chat(&prompt).await?;
+    let reply = assist.models.chat(&prompt).await?;
     let text =
         types::text::links::mask_foreign(&reply.text, &model::trusted_text(&messages, &articles));
     let source = |article: ArticleMatch| v1::SuggestionSource {
@@ -182,6 +177,6 @@ async fn summarize(
     let (dialogue, messages) =
         latest_messages(assist, &request.ticket_id, &request.conversation_id, call).await?;
     let prompt = model::summary_prompt(&dialogue.account, &language, &messages);
-    let reply = assist.client.chat(&prompt).await?;
+    let reply = assist.models.chat(&prompt).await?;
     Ok(v1::SummarizeConversationResponse { text: reply.text, truncated: reply.is_truncated })
 }

@@ -3,8 +3,8 @@
 //! Invariant: a prompt's instructions contain no text from a customer. That includes the
 //! conversation's language tag, unless it is well formed.
 
+use kit::truncate;
 use kit::wording::locales;
-use kit::{ArticleMatch, ChatMessage, ChatRequest, ChatRole, truncate};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::author::Kind;
 use proto_api::v1::{Message, Refusal};
@@ -13,6 +13,7 @@ use types::routing_config::{AgentProfile, Residency, RoutingConfig};
 
 use crate::assist::MODEL_TIMEOUT;
 use crate::assist::stored::Endpoint;
+use crate::{ArticleMatch, ChatMessage, ChatRequest, ChatRole};
 
 const TRANSCRIPT_BYTES_MAX: usize = 12_000;
 const MESSAGE_BYTES_MAX: usize = 3_000;

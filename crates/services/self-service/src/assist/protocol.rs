@@ -1,11 +1,11 @@
 //! The JSON bodies of `/chat/completions` and `/embeddings`. Responses are untrusted.
 
 use bytes::Bytes;
-use kit::{ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, ToolCall, ToolRound};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
 use crate::assist::stored::Endpoint;
+use crate::{ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, ToolCall, ToolRound};
 
 /// The longest reply. It fits in a message.
 const REPLY_BYTES_MAX: usize = 32 * 1024;

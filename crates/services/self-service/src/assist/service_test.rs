@@ -1,4 +1,4 @@
-//! Tests for `AssistService` and `Links.models`, with a fake engine and a fake model server.
+//! Tests for `AssistService` and `Models`, with a fake engine and a fake model server.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use kit::redaction::Secrets;
 use kit::{
-    ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, Models as _, PersonalData as _, Redaction, ReplySources, SecretPurpose,
-    Transaction,
+    Address, CONTROL_GROUP, CircuitBreaker, DataSubject, PersonalData as _, Redaction,
+    SecretPurpose, Transaction,
 };
 use parking_lot::Mutex;
 use ports::requests::errors::refusal;
@@ -17,14 +16,18 @@ use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
 use proto_api::v1::author::Kind;
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{self as api, ErrorReason, Principal, Refusal};
+use proto_api::v1::{self as api, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use serde_json::{Value, json};
-use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing};
+use tickets::TicketSummary;
+use tickets::testing::Neighbors;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::assist::client::CONCURRENT_REQUESTS_MAX;
 use crate::assist::{Assist, model, v1};
+use crate::fixture_test::{Base, publish};
+use crate::{ChatReply, ChatRequest};
 
 const CONVERSATION: &str = "c1-1";
 /// The conversation's agent, who speaks only Chinese.
@@ -33,6 +36,11 @@ const OWNER: &str = "chen-jing";
 const GUEST: &str = "li-wei";
 const QUESTION: &str = "Wo ist mein Koffer?";
 const EARLIER: &str = "Wir suchen ihn.";
+const TICKET: &str = "T1-7";
+const CONFIG: &str = r#"
+[queue.lost]
+members = ["chen-jing"]
+"#;
 
 /// The model server. Its base URL's last segment names the endpoint.
 #[derive(Default)]
@@ -81,39 +89,18 @@ impl Server {
     }
 }
 
-#[async_trait::async_trait]
-impl ReplySources for Server {
-    async fn sources(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
-        assert_eq!((&*query.account, &*query.text), ("web-de", QUESTION));
-        let article = |(id, confidence_percent): (&str, u32)| ArticleMatch {
-            id: id.to_owned(),
-            text: format!("All about {id}"),
-            confidence_percent,
-            ..ArticleMatch::default()
-        };
-        Ok([("luggage", 80), ("weather", 2)].map(article).into())
-    }
-}
-
-/// Only the conversation's agent sees its ticket, which has an earlier mail.
-#[async_trait::async_trait]
-impl Dialogues for Server {
-    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
-        if caller.agent != OWNER {
-            return Err(ports::requests::errors::not_found("ticket", id));
-        }
-        let message = |kind: Kind, text: &str| api::Message {
-            author: Some(api::Author { kind: kind.into(), ..Default::default() }),
-            text: text.to_owned(),
-            ..Default::default()
-        };
-        let messages = [(2, message(Kind::Agent, EARLIER)), (5, message(Kind::Customer, QUESTION))];
-        Ok(Dialogue {
-            account: "web-de".to_owned(),
-            language: "de".to_owned(),
-            messages: messages.into(),
-        })
-    }
+/// Adds the conversation's ticket, which only its agent sees, and which has an earlier mail.
+fn add_ticket(lower: &Neighbors) {
+    let ticket = TicketSummary {
+        customer: Address { account: "web-de".to_owned(), customer: "ann".to_owned() },
+        language: "de".to_owned(),
+        queue: "lost".to_owned(),
+        conversation_ids: vec![CONVERSATION.to_owned()],
+        ..TicketSummary::default()
+    };
+    lower.add_ticket(TICKET, &ticket);
+    lower.add_message(TICKET, Kind::Agent, EARLIER);
+    lower.add_message(TICKET, Kind::Customer, QUESTION);
 }
 
 fn transcript(
@@ -148,9 +135,14 @@ fn transcript(
     })
 }
 
-fn engine(handlers: &mut Handlers<Arc<Server>>) {
-    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|server, request, call| {
-        Box::pin(ready(transcript(server, request, call)))
+fn engine(handlers: &mut Handlers<(Arc<Server>, Neighbors)>) {
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|(server, lower), request, call| {
+        let is_for_tickets = call.principal.as_ref().is_none_or(|caller| caller.agent.is_empty());
+        Box::pin(ready(if is_for_tickets {
+            lower.transcript(&request.conversation_id)
+        } else {
+            transcript(server, request, call)
+        }))
     });
 }
 
@@ -165,12 +157,11 @@ impl Fixture {
     /// Starts the service. The data of `web-de` must stay in Frankfurt and Shanghai.
     #[allow(clippy::disallowed_types, reason = "models are called over real sockets")]
     async fn new() -> Self {
-        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        let mut node = TestNode::with_routing(&format!("{SAMPLE_ROUTING}{CONFIG}"));
         node.restrict_account("web-de", &["fra", "sha"]);
 
         let server = Arc::new(Server::default());
         server.say("Hallo", "stop");
-        provide!(node, server, [reply_sources, dialogues]);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let serving = server.clone();
@@ -182,8 +173,10 @@ impl Fixture {
         };
         node.context.env.edge.spawn("model server", serve).detach();
 
-        node.serve_engine(&[engine], server.clone());
-        let assist = Assist::start(&node.context, &Default::default());
+        let base = Base::start(&mut node);
+        add_ticket(&base.lower);
+        node.serve_engine(&[engine], (server.clone(), base.lower.clone()));
+        let assist = Assist::start(&node.context, base.for_assist());
         node.serve(crate::assist::HANDLERS, assist.clone());
         Self { node, assist, server, url }
     }
@@ -226,7 +219,7 @@ impl Fixture {
     }
 
     async fn chat(&self, account: &str) -> Result<ChatReply, ErrorReason> {
-        let reply = self.assist.client.chat(&hello(account)).await;
+        let reply = self.assist.models.chat(&hello(account)).await;
         reply.map_err(|refusal| refusal.reason())
     }
 
@@ -275,8 +268,8 @@ async fn an_account_reaches_only_the_endpoints_within_its_residency() {
     fixture.configure(endpoints.clone()).await.unwrap();
     assert_eq!(fixture.chat("web-de").await, Err(ErrorReason::NotAllowed));
     assert_eq!(fixture.chat("deleted").await, Err(ErrorReason::NotAllowed));
-    assert_eq!(fixture.assist.client.embedding_model(Some("web-de")), None);
-    assert!(fixture.assist.client.embedding_model(None).is_some());
+    assert_eq!(fixture.assist.models.embedding_model(Some("web-de")), None);
+    assert!(fixture.assist.models.embedding_model(None).is_some());
 
     endpoints.push(fixture.endpoint("eu", &["fra"]));
     fixture.configure(endpoints).await.unwrap();
@@ -319,7 +312,7 @@ async fn a_stuck_endpoint_holds_a_bounded_number_of_requests_for_a_bounded_time(
     let fixture = Fixture::new().await;
     fixture.configure(vec![fixture.endpoint("stuck", &[])]).await.unwrap();
     let request = ChatRequest { timeout: Duration::from_millis(50), ..hello("web-us") };
-    let calls = (0..=CONCURRENT_REQUESTS_MAX).map(|_| fixture.assist.client.chat(&request));
+    let calls = (0..=CONCURRENT_REQUESTS_MAX).map(|_| fixture.assist.models.chat(&request));
     let results = futures::future::join_all(calls).await;
     let has = |text| {
         results
@@ -328,7 +321,7 @@ async fn a_stuck_endpoint_holds_a_bounded_number_of_requests_for_a_bounded_time(
             .count()
     };
     assert_eq!((has("in time"), has("too many")), (CONCURRENT_REQUESTS_MAX, 1));
-    let refused = fixture.assist.client.chat(&request).await.unwrap_err();
+    let refused = fixture.assist.models.chat(&request).await.unwrap_err();
     assert!(refused.message.contains("paused"), "{refused:?}");
 }
 
@@ -338,7 +331,7 @@ async fn a_stuck_endpoint_leaves_time_for_the_next() {
     let endpoints = ["stuck", "good"].map(|name| fixture.endpoint(name, &[]));
     fixture.configure(endpoints.into()).await.unwrap();
     let request = ChatRequest { timeout: Duration::from_millis(1500), ..hello("web-us") };
-    let reply = fixture.assist.client.chat(&request).await.unwrap();
+    let reply = fixture.assist.models.chat(&request).await.unwrap();
     assert_eq!(reply.text, "Hallo");
 }
 
@@ -420,7 +413,7 @@ async fn embeddings_are_ordered_complete_and_of_unit_length() {
             json!([{"index": 1, "embedding": [0, 2]}, {"index": index, "embedding": embedding}]);
         *fixture.server.response.lock() = json!({"data": data});
         let texts = ["a", "b"].map(str::to_owned);
-        let embedded = fixture.assist.client.embed(None, &texts, crate::assist::MODEL_TIMEOUT);
+        let embedded = fixture.assist.models.embed(None, &texts, crate::assist::MODEL_TIMEOUT);
         embedded.await.ok().map(|embeddings| embeddings.vectors)
     };
     let garbage = [(1, json!([3, 4])), (2, json!([3, 4])), (0, json!([0, 0])), (0, json!([1]))];
@@ -478,12 +471,14 @@ async fn an_endpoint_alone_enables_no_feature() {
 #[tokio::test]
 async fn a_suggestion_is_grounded_in_likely_articles_and_needs_access() {
     let fixture = Fixture::enabled().await;
+    publish(&fixture.node, "de", "Luggage", "All about luggage", &[QUESTION]).await;
+    publish(&fixture.node, "de", "Rain", "Ein Koffer und the weather", &[]).await;
     let refused = fixture.call("stranger", &suggestion()).await;
     assert_eq!(refused, Err(ErrorReason::ConversationNotFound));
     let suggested = fixture.call(GUEST, &suggestion()).await.unwrap();
     assert_eq!(
         Vec::from_iter(suggested.sources.iter().map(|source| &source.article_id)),
-        ["luggage"]
+        ["luggage.de"]
     );
     let messages = fixture.server.requests.lock().remove(0).1["messages"].take();
     let [instructions, input] = [0, 1].map(|at| messages[at]["content"].to_string());
@@ -571,14 +566,14 @@ fn an_agent_reads_their_best_language_and_knows_its_variants() {
 #[tokio::test]
 async fn drafts_and_translations_reach_the_earlier_messages_of_a_ticket() {
     let fixture = Fixture::enabled().await;
-    let by_ticket = v1::SuggestReplyRequest { ticket_id: "T1-7".to_owned(), ..Default::default() };
+    let by_ticket = v1::SuggestReplyRequest { ticket_id: TICKET.to_owned(), ..Default::default() };
     assert_eq!(fixture.call(GUEST, &by_ticket).await, Err(ErrorReason::NotFound));
     for request in [suggestion(), by_ticket] {
         fixture.call(OWNER, &request).await.unwrap();
     }
     let translate = v1::TranslateMessageRequest {
-        ticket_id: "T1-7".to_owned(),
-        sequence: 2,
+        ticket_id: TICKET.to_owned(),
+        sequence: 1,
         language: "zh".to_owned(),
         ..Default::default()
     };
@@ -591,7 +586,7 @@ async fn drafts_and_translations_reach_the_earlier_messages_of_a_ticket() {
 #[tokio::test]
 async fn a_reply_to_a_ticket_is_translated_without_a_conversation() {
     let fixture = Fixture::enabled().await;
-    let ticket_id = "T1-7".to_owned();
+    let ticket_id = TICKET.to_owned();
     let options =
         v1::GetAssistOptionsRequest { ticket_id: ticket_id.clone(), ..Default::default() };
     assert!(fixture.call(OWNER, &options).await.unwrap().needs_translation);

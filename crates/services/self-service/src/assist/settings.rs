@@ -203,7 +203,7 @@ async fn test_model<O: Operation>(
 ) -> Option<v1::ModelTestResult> {
     let model = Some(O::model(endpoint)).filter(|model| !model.is_empty())?;
     let started = Instant::now();
-    let attempt = (assist.client).attempt(endpoint, request, started + MODEL_TIMEOUT, true);
+    let attempt = assist.models.attempt(endpoint, request, started + MODEL_TIMEOUT, true);
     let failure = attempt.await.err();
     Some(v1::ModelTestResult {
         model: model.to_owned(),

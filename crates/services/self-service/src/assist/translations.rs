@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kit::{
-    DataSubject, Entity as _, Models as _, Order, PersonalData, Redaction, Scan, Transaction,
+    DataSubject, Entity as _, Order, PersonalData, Redaction, Scan, Transaction,
     locate_conversation, principal,
 };
 use ports::requests::errors::{field_invalid, message_too_large, permission_denied, refusal};
@@ -72,7 +72,7 @@ impl Assist {
         }
         validate::text(text)?;
         let prompt = model::translation_prompt(account, &language, text);
-        let reply = self.client.chat(&prompt).await?;
+        let reply = self.models.chat(&prompt).await?;
         if reply.is_truncated {
             let message = "the model did not finish the translation; shorten or change the text";
             return Err(refusal(ErrorReason::ModelAnswerIncomplete, message));

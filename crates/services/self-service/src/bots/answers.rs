@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kit::{Address, ArticleMatch, ArticleQuery, CircuitBreaker};
+use kit::{Address, CircuitBreaker};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
@@ -15,6 +15,7 @@ use crate::bots::turn::Turn;
 use crate::bots::understanding::codes;
 use crate::bots::understanding::recognize::is_request;
 use crate::bots::v1::BotKind;
+use crate::{ArticleMatch, ArticleQuery};
 
 /// How long after a message its answer is due, including the time that the turn waited to start. A
 /// bot with a longer time limit has that instead.
@@ -81,7 +82,7 @@ impl Service {
     /// Tells the knowledge base that the answer to the latest question did not help.
     pub(crate) async fn report_rejection(&self, turn: &Turn, session: &Session) {
         let question = session.questions.last().filter(|_| !turn.conversation.synthetic);
-        let (Some(question), Ok(knowledge)) = (question, self.context.links.knowledge.get()) else {
+        let Some(question) = question else {
             return;
         };
         let query = ArticleQuery {
@@ -93,7 +94,8 @@ impl Service {
             limit: MATCHES_MAX,
             record_miss: true,
         };
-        timeout_at(Instant::now() + REPORT_TIME, knowledge.record_rejection(&query)).await.ok();
+        let recorded = self.knowledge.record_rejection(&query);
+        timeout_at(Instant::now() + REPORT_TIME, recorded).await.ok();
     }
 
     /// Returns the articles that match a text, and records no miss.
@@ -116,15 +118,13 @@ impl Service {
     }
 
     async fn search(&self, query: ArticleQuery, deadline: Instant) -> Option<Vec<ArticleMatch>> {
-        let knowledge = self.context.links.knowledge.get().ok()?;
-        let found = timeout_at(deadline, knowledge.search_public(&query)).await;
+        let found = timeout_at(deadline, self.knowledge.search_public(&query)).await;
         logged(&query.account, found.map(|result| result.map_err(|refusal| refusal.message)))
     }
 
     /// Returns a suggested article, unless it is no longer public.
     async fn article(&self, turn: &Turn, id: &str, deadline: Instant) -> Option<Answer> {
-        let knowledge = self.context.links.knowledge.get().ok()?;
-        let found = timeout_at(deadline, knowledge.public_article(id)).await;
+        let found = timeout_at(deadline, self.knowledge.public_article(id)).await;
         let found = logged(&turn.conversation.account, found.map(Ok))?;
         Some(found.map_or(Answer::Articles(Vec::new()), Answer::Chosen))
     }
@@ -133,13 +133,11 @@ impl Service {
     /// narrows that list.
     async fn orders(&self, turn: &Turn, text: &str, deadline: Instant) -> Option<Answer> {
         let customer = Address::of(&turn.conversation);
-        let channel =
-            self.context.links.channels.get().ok().and_then(|all| all.info(&customer.account));
+        let channel = self.channels.info(&customer.account);
         if channel.is_some_and(|channel| channel.doubts(&turn.conversation)) {
             return None;
         }
-        let crm = self.context.links.crm.get().ok()?;
-        let found = timeout_at(deadline, crm.orders(&customer)).await;
+        let found = timeout_at(deadline, self.customers.orders(&customer)).await;
         let found = found.map(|result| result.map_err(|refusal| refusal.message));
         let mut orders = logged(&customer.account, found)?.unwrap_or_default();
         let text = codes::compact(text);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use kit::wording::locales;
-use kit::{Address, Event, NewTicket, TicketOrigin, Transaction, queue_hours};
+use kit::{Address, Event, Transaction, queue_hours};
 use opening_hours::OpeningState;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
@@ -15,6 +15,7 @@ use proto_api::v1::{
     ConversationSummary, CustomerTranscriptItem, GetTranscriptRequest, KeepWaitingRequest, Refusal,
 };
 use proto_internal::raft::v1::bot_action_request::Action;
+use tickets::{NewTicket, TicketOrigin};
 use tokio::time::timeout;
 
 use crate::bots::Service;
@@ -226,6 +227,6 @@ impl Service {
             subject: String::new(),
             description: String::new(),
         };
-        self.context.links.tickets.get()?.create(&ticket).await
+        self.tickets.create(&ticket).await
     }
 }

@@ -6,22 +6,23 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
-use kit::{CONTROL_GROUP, Transaction, testing};
+use kit::{CONTROL_GROUP, Transaction};
 use listener::{ApiTls, ListenerLimits, ListenerRole, Server, ServiceSet};
 use platform::outbound::signing;
 use platform::{CreateMode, DiskQueue, Env, Listener, OpenFileOptions, WallClock as _};
 use serde_json::{Value, json};
+use service_testkit::{SAMPLE_ROUTING, TestNode};
 use tls::Authority;
 use tonic::service::Routes;
 
 use crate::bots::Service;
 use crate::bots::external::{METHOD, problem};
-use crate::bots::metrics::Metrics;
 use crate::bots::model::{Answer, Query};
 use crate::bots::stored::{Reason, Session};
 use crate::bots::turn::Turn;
 use crate::bots::v1::{Bot, BotKind};
 use crate::bots::wire::{TakeTurnRequest, TakeTurnResponse};
+use crate::fixture_test::Base;
 
 const KEY: [u8; 32] = [7; 32];
 const CA_FILE: &str = "/etc/ca.pem";
@@ -31,18 +32,16 @@ const GRPC_URL: &str = "http://127.0.0.1:7500";
 async fn service(env: &Env, url: &str, ca_file: &str) -> Service {
     let mut config = platform::config::Config::default();
     config.webhooks.ca_file = ca_file.to_owned();
-    let (context, _) = testing::context(env.clone(), config);
+    let mut node = TestNode::with_clock(env.clone(), Default::default(), config);
+    node.set_routing(SAMPLE_ROUTING);
+    let base = Base::start(&mut node);
+    let context = &node.context;
     let secret = signing::format_secret(&KEY);
     let mut writes = Transaction::default();
     let sealed = context.vault.seal("secret/bot", secret.as_bytes());
     writes.put(&sealed.bind(kit::SecretPurpose::Bot, url));
     context.store.commit(CONTROL_GROUP, writes).await.unwrap();
-    Service {
-        context,
-        breakers: Default::default(),
-        clients: Default::default(),
-        metrics: Metrics::new(&Default::default()),
-    }
+    Service::new(context, &node.registry, base.for_bots())
 }
 
 fn bot(kind: BotKind, url: &str) -> Bot {

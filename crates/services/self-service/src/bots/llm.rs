@@ -9,12 +9,14 @@ pub(crate) mod mcp;
 pub(crate) mod tools;
 
 use kit::wording::locales;
-use kit::{ArticleMatch, ArticleVerdict, ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool};
 
 use crate::bots::model::Answer;
 use crate::bots::stored::{Reason, Session};
 use crate::bots::texts::{join, shorten};
 use crate::bots::turn::Turn;
+use crate::{
+    ArticleMatch, ArticleVerdict, ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool,
+};
 
 /// What the model says if the articles do not answer the question.
 const NO_ANSWER: &str = "NO_ANSWER";
@@ -109,7 +111,7 @@ fn trusted_text(request: &ChatRequest) -> String {
 
 /// Returns true if a line looks like one of the server's choices, such as `[1] Confirm`.
 fn has_choice(text: &str) -> bool {
-    kit::wording::speakers::lines(text).any(|line| {
+    tickets::speakers::lines(text).any(|line| {
         let marked = line.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']'));
         marked.is_some_and(|(mark, _)| mark == "-" || mark.parse::<u8>().is_ok())
     })

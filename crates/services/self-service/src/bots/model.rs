@@ -3,8 +3,8 @@
 //! Invariants: until a handoff has begun, every reply offers a person. A customer who has asked for
 //! one, and then cannot give a value, is asked nothing more.
 
+use customers::CrmOrder;
 use kit::wording::locales;
-use kit::{ArticleMatch, ArticleVerdict, CrmOrder};
 
 use crate::bots::stored::{Call, Choice, Effect, Field, Reason, Session, Stage};
 use crate::bots::texts::{self, join, line, shorten};
@@ -12,6 +12,7 @@ use crate::bots::understanding::fields::{self, FieldReply};
 use crate::bots::understanding::intent::{self, Intent};
 use crate::bots::v1::Bot;
 use crate::bots::wire::TakeTurnResponse;
+use crate::{ArticleMatch, ArticleVerdict};
 
 /// The most bytes of a message that a bot reads.
 pub(crate) const INPUT_BYTES_MAX: usize = 2_048;

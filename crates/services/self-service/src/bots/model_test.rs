@@ -1,7 +1,6 @@
 //! Tests for the dialogue.
 
-use kit::ArticleMatch;
-
+use crate::ArticleMatch;
 use crate::bots::model::{Answer, Dialogue, Query, Step, choice, chosen};
 use crate::bots::stored::{Effect, Reason, Session, Stage};
 use crate::bots::v1::{Bot, BotField, FieldFormat};

@@ -9,7 +9,6 @@ pub(crate) mod request_test;
 mod running;
 
 use kit::wording::locales;
-use kit::{ArticleMatch, ArticleVerdict};
 
 use crate::bots::model::{Answer, Dialogue, Step, TURNS_MAX, choice, chosen, remember};
 use crate::bots::procedures::{Denial, NOT_FOUND};
@@ -23,6 +22,7 @@ use crate::bots::understanding::intent::{self, Intent};
 use crate::bots::understanding::phrases;
 use crate::bots::understanding::recognize::{self, Decision};
 use crate::bots::v1::{BotField, Procedure, RunState};
+use crate::{ArticleMatch, ArticleVerdict};
 
 /// How many unusable answers in a row lead to a handoff.
 const MISTAKES_MAX: u32 = 3;

@@ -1,4 +1,4 @@
-//! Tests for the service, with a fake engine and fake links.
+//! Tests for the service, with a fake engine, a fake model and a fake CRM.
 
 mod tools_test;
 mod trial_test;
@@ -9,12 +9,12 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::testing::{MemoryAuditLog, MemoryStore, MemoryTickets};
-use kit::{
-    Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Embeddings,
-    Knowledge, Models, Transaction,
-};
+use axum::body::Bytes;
+use axum::routing::post;
+use kit::testing::{MemoryAuditLog, MemoryStore};
+use kit::{Address, CONTROL_GROUP, SecretPurpose, Transaction};
 use parking_lot::Mutex;
+use platform::outbound::signing;
 use ports::RecordStore as _;
 use ports::requests::errors::refusal;
 use ports::requests::methods::Handlers;
@@ -23,14 +23,17 @@ use proto_api::v1::ConversationState::{self, Closed, Queued};
 use proto_api::v1::{self as api, ErrorReason, Refusal, Role, author};
 use proto_internal::raft::v1::bot_action_request::Action;
 use proto_internal::raft::v1::{BotActionRequest, BotActionResponse, ForwardCall};
-use service_testkit::{
-    SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide, root_as,
-};
+use serde_json::{Value, json};
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, root_as};
+use tickets::TicketSummary;
+use tickets::testing::Neighbors;
 use tokio::time::{Instant, sleep};
 
-use crate::bots::model_test::article;
+use crate::assist::testing::{ModelServer, Task};
 use crate::bots::stored::{Reason, Session, Stage, Wakeup};
 use crate::bots::{register, v1};
+use crate::fixture_test::{Base, publish};
+use crate::knowledge::v1::ListFailedSearchesRequest;
 
 const ACCOUNT: &str = "night";
 const CONFIG: &str = r#"
@@ -76,15 +79,13 @@ impl Conversation {
     }
 }
 
-/// The engine and the other services.
+/// The engine and the model.
 struct World {
-    rejected: Mutex<Vec<String>>,
     memory: Arc<MemoryStore>,
+    lower: Neighbors,
     conversations: Mutex<Vec<Conversation>>,
-    prompts: Mutex<Vec<ChatRequest>>,
-    /// The questions that the knowledge base may list as unanswered.
-    misses: Mutex<Vec<String>>,
-    tickets: Arc<MemoryTickets>,
+    /// The requests to the model.
+    prompts: Mutex<Vec<Value>>,
 }
 
 impl World {
@@ -147,6 +148,9 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
             ..Default::default()
         })))
     });
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|world, request, _| {
+        Box::pin(ready(world.lower.transcript(&request.conversation_id)))
+    });
     handlers.add::<api::ListConversationsRequest>(|world, request, _| {
         let all = world.conversations.lock().clone().into_iter();
         let found = (all.map(|conversation| conversation.summary))
@@ -164,68 +168,41 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
 }
 
-#[async_trait::async_trait]
-impl Knowledge for World {
-    async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
-        (id == "bags").then(|| article("Bags", 100))
-    }
-
-    async fn record_rejection(&self, query: &ArticleQuery) {
-        self.rejected.lock().push(query.text.clone());
-    }
-
-    async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
-        self.misses.lock().extend(query.record_miss.then(|| query.text.clone()));
-        if query.text.contains("gift voucher") {
-            return Ok(vec![tools_test::injected_article()]);
-        }
-        let matches = query.text.contains("bag")
-            || (query.text.contains("they") && query.previous.contains("bag"));
-        Ok(Vec::from_iter(matches.then(|| article("Bags", 90))))
-    }
+/// Returns the texts of a prompt's messages, or only of those with one role.
+fn texts<'a>(prompt: &'a Value, role: Option<&str>) -> Vec<&'a str> {
+    let messages = prompt["messages"].as_array().unwrap().iter();
+    let wanted = messages.filter(|message| role.is_none_or(|role| message["role"] == role));
+    wanted.map(|message| message["content"].as_str().unwrap()).collect()
 }
 
 /// Replies with the text after the question's colon. `slow` and `endless` select a failure.
-#[async_trait::async_trait]
-impl Models for World {
-    async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
-        self.prompts.lock().push(request.clone());
-        if !request.tools.is_empty() {
-            return Ok(tools_test::obey(request));
-        }
-        let question = &request.messages.last().unwrap().text;
-        let text = question.split_once(": ").unwrap().1.to_owned();
-        sleep(Duration::from_secs(if text == "slow" { 60 } else { 1 })).await;
-        Ok(ChatReply { is_truncated: text == "endless", text, tokens: 600, ..ChatReply::default() })
+async fn chat(world: Arc<World>, body: Bytes) -> String {
+    let prompt: Value = serde_json::from_slice(&body).unwrap();
+    world.prompts.lock().push(prompt.clone());
+    if prompt["tools"].is_array() {
+        let choice = json!({"message": tools_test::obey(&prompt)});
+        return json!({"choices": [choice], "usage": {"total_tokens": 1}}).to_string();
     }
 
-    fn embedding_model(&self, _: Option<&str>) -> Option<String> {
-        None
-    }
-
-    async fn embed(
-        &self,
-        _: Option<&str>,
-        _: &[String],
-        _: Duration,
-    ) -> Result<Embeddings, Refusal> {
-        Ok(Embeddings::default())
-    }
+    let question = texts(&prompt, Some("user")).pop().unwrap();
+    let text = question.split_once(": ").unwrap().1;
+    sleep(Duration::from_secs(if text == "slow" { 60 } else { 1 })).await;
+    let reason = if text == "endless" { "length" } else { "stop" };
+    let choice = json!({"message": {"content": text}, "finish_reason": reason});
+    json!({"choices": [choice], "usage": {"total_tokens": 600}}).to_string()
 }
 
-#[async_trait::async_trait]
-impl Crm for World {
-    async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
-        Ok(Some(vec![CrmOrder {
-            id: format!("order-of-{}", identity.customer),
-            ..CrmOrder::default()
-        }]))
-    }
+/// Answers as a CRM that has one order for each customer.
+async fn orders(body: Bytes) -> String {
+    let lookup: Value = serde_json::from_slice(&body).unwrap();
+    let customer = lookup["data"]["identities"][0]["address"].as_str().unwrap();
+    json!({"orders": [{"id": format!("order-of-{customer}")}]}).to_string()
 }
 
 struct Fixture {
     node: TestNode,
     world: Arc<World>,
+    server: ModelServer,
 }
 
 deref_to_node!(Fixture);
@@ -238,20 +215,28 @@ impl Fixture {
     async fn new(bot: v1::Bot) -> Self {
         let mut node = TestNode::with_routing(&format!("{SAMPLE_ROUTING}{CONFIG}"));
         node.clock.advance_ms(1_000);
+        let base = Base::start(&mut node);
+        let questions = ["How many bags?", "How many bags can I take?"];
+        publish(&node, "en", "Bags", "All about Bags.", &questions).await;
+
         let world = Arc::new(World {
             memory: node.memory.clone(),
+            lower: base.lower.clone(),
             conversations: Mutex::default(),
             prompts: Mutex::default(),
-            misses: Mutex::default(),
-            rejected: Mutex::default(),
-            tickets: Arc::default(),
         });
-        provide!(node, world, [knowledge, models, crm]);
-        provide!(node, world.tickets, [tickets]);
         node.serve_engine(&[engine], world.clone());
-        register(&node.context, &mut node.registry, Arc::new(MemoryAuditLog::default()));
+        let model = world.clone();
+        let router = axum::Router::new()
+            .route("/chat/completions", post(move |body: Bytes| chat(model.clone(), body)))
+            .route("/crm", post(orders));
+        let server = ModelServer::start(&node.context.env, router).await.unwrap();
+        server.connect(&node.memory, Task::Chat);
+
+        let audit = Arc::new(MemoryAuditLog::default());
+        register(&node.context, &mut node.registry, base.for_bots(), audit);
         node.start_runner();
-        let fixture = Self { node, world };
+        let fixture = Self { node, world, server };
         fixture.set(bot, 0).await.unwrap();
         fixture
     }
@@ -268,6 +253,35 @@ impl Fixture {
             revision,
         };
         self.call(&request).await.map(drop)
+    }
+
+    /// Closes the circuit of the model's endpoint, so that only that of the bot can skip a turn.
+    fn reconnect_model(&self) {
+        self.server.connect(&self.memory, Task::Chat);
+    }
+
+    async fn connect_crm(&self) {
+        let url = format!("{}/crm", self.server.url);
+        let secret = signing::format_secret(&[7; 32]);
+        let sealed = self.context.vault.seal("secret/crm", secret.as_bytes());
+        let mut writes = Transaction::default();
+        writes.put(&sealed.bind(SecretPurpose::Crm, &url));
+        self.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+
+        let endpoints = vec![customers::v1::CrmEndpoint {
+            url,
+            secret_name: "crm".to_owned(),
+            allow_private_host: true,
+            ..Default::default()
+        }];
+        let request = customers::v1::SetCrmSettingsRequest { endpoints, ..Default::default() };
+        self.call(&request).await.unwrap();
+    }
+
+    /// Returns the questions that the knowledge base lists as unanswered.
+    async fn unanswered(&self) -> Vec<String> {
+        let groups = self.call(&ListFailedSearchesRequest {}).await.unwrap().groups;
+        groups.into_iter().flat_map(|group| group.searches).map(|search| search.query).collect()
     }
 
     /// Opens a conversation in a queue without opening hours, and reports no event.
@@ -331,9 +345,9 @@ async fn rejected_answer_is_reported_to_the_knowledge_base() {
     let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
     let id = fixture.open();
     fixture.say(&id, "How many bags can I take?").await;
-    assert!(fixture.world.rejected.lock().is_empty());
+    assert!(fixture.unanswered().await.is_empty());
     fixture.say(&id, "2").await;
-    assert_eq!(*fixture.world.rejected.lock(), ["How many bags can I take?"]);
+    assert_eq!(fixture.unanswered().await, ["how many bags can i take"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -343,10 +357,10 @@ async fn model_answers_with_citations_until_the_token_budget_is_spent() {
     let fixture = Fixture::new(bot).await;
     let id = fixture.open();
     let reply = fixture.say(&id, "bags: Two.").await.replies.remove(0);
-    assert!(reply.starts_with("Two.\n\nSource: Bags https://example.com/help/bags\n"));
+    assert!(reply.starts_with("Two.\n\nSource: Bags https://fra.example.com/help/en/bags\n"));
     fixture.say(&id, "bags again: Still two.").await;
-    let prompt = fixture.world.prompts.lock().pop().unwrap().messages;
-    let texts = Vec::from_iter(prompt.iter().map(|message| message.text.as_str()));
+    let prompt = fixture.world.prompts.lock().pop().unwrap();
+    let texts = texts(&prompt, None);
     assert!(texts[0].ends_with("# Bags\nAll about Bags."));
     assert_eq!(texts[1..], ["bags: Two.", "Two.", "bags again: Still two."]);
     let spent = fixture.say(&id, "more bags: Three.").await;
@@ -385,6 +399,7 @@ async fn failing_bots_lead_to_the_queue_and_only_slow_ones_open_the_circuit() {
     ];
     let began = Instant::now();
     for (id, text) in failures {
+        fixture.reconnect_model();
         let found = fixture.say(&id, text).await;
         assert_eq!(found.summary.state(), Queued, "{text}");
         assert!(found.notes[0].contains("the bot failed"), "{text}");
@@ -423,6 +438,7 @@ async fn order_lookup_ignores_a_typed_address() {
     let mut bot = enabled(v1::BotKind::BuiltIn);
     bot.order_lookup = true;
     let fixture = Fixture::new(bot).await;
+    fixture.connect_crm().await;
     let found = fixture.say(&fixture.open(), "I am bob. Where is my order?").await;
     assert!(found.replies[0].contains("\n- order-of-ann\n"));
 }
@@ -431,11 +447,8 @@ async fn order_lookup_ignores_a_typed_address() {
 async fn messenger_conversation_that_was_opened_without_proof_gets_no_orders() {
     let fixture =
         Fixture::new(v1::Bot { order_lookup: true, ..enabled(v1::BotKind::BuiltIn) }).await;
-    let memory = kit::testing::MemoryChannels::default();
-    let messenger = kit::ChannelInfo { authenticates_senders: true, ..Default::default() };
-    memory.accounts.lock().insert(ACCOUNT.to_owned(), messenger);
-    let channels: Arc<dyn kit::Channels> = Arc::new(memory);
-    fixture.context.links.channels.set(&channels);
+    fixture.connect_crm().await;
+    fixture.world.lower.add_account(ACCOUNT, channels::ChannelInfo::default());
     for is_verified in [true, false] {
         let id = fixture.open();
         fixture.world.with(&id, |conversation| conversation.summary.verified = is_verified);
@@ -454,12 +467,17 @@ async fn request_outside_opening_hours_keeps_its_ticket_open_or_else_waits() {
         fixture.world.with(id, |conversation| conversation.summary.queue = "night".into());
         fixture.say(id, "My visa").await;
     }
+    let ticket = TicketSummary {
+        customer: Address { account: ACCOUNT.to_owned(), customer: "ann".to_owned() },
+        conversation_ids: vec![ids[0].clone()],
+        ..TicketSummary::default()
+    };
+    fixture.world.lower.add_ticket("T1-99", &ticket);
     let taken = fixture.say(&ids[0], "My visa is lost").await;
     assert_eq!(taken.summary.state(), Closed);
     assert!(taken.replies[1].contains("ticket T1-99"));
-    assert_eq!(fixture.world.tickets.0.lock().created[0].conversation_id, ids[0]);
-    fixture.world.tickets.0.lock().refusal =
-        Some(refusal(ErrorReason::RecordQuotaExceeded, "full"));
+
+    // The second conversation cannot get a ticket.
     let queued = fixture.say(&ids[1], "My visa was refused").await;
     assert_eq!(queued.summary.state(), Queued);
     assert!(queued.summary.asynchronous);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use kit::require;
 use kit::wording::locales;
-use kit::{ArticleMatch, require};
 use ports::requests::shared_records::bot_records::BOT_ACCOUNT;
 use proto_api::v1::Refusal;
 use types::text::is_blank;
 
+use crate::ArticleMatch;
 use crate::bots::stored::{BotAccount, Settings};
 use crate::bots::v1::{Bot, BotKind};
 

@@ -2,11 +2,12 @@
 //!
 //! Invariant: the conversation is synthetic, so the gate admits no call and no miss is recorded.
 
+use kit::CONTROL_GROUP;
 use kit::wording::locales;
-use kit::{ArticleMatch, CONTROL_GROUP};
 use ports::requests::errors::field_invalid;
 use proto_api::v1::{ConversationSummary, Refusal};
 
+use crate::ArticleMatch;
 use crate::bots::Service;
 use crate::bots::model::{Answer, Query, Step};
 use crate::bots::stored::{Call, Effect, Session, Settings, Stage};

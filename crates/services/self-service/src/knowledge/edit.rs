@@ -19,19 +19,19 @@ use crate::knowledge::model::{self, DRAFT, Edit, text_id};
 use crate::knowledge::restored::Withdrawal;
 use crate::knowledge::stored::{Article, Publication, Text, Votes};
 use crate::knowledge::v1::{self, ArticleAction as Action};
-use crate::knowledge::{Service, images};
+use crate::knowledge::{Knowledge, images};
 
 pub(crate) const ARTICLES_MAX: u64 = 20_000;
 /// How long a response waits for the local replica to contain the change.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::SaveArticleRequest => service.save(request, call).await,
     v1::ChangeArticleRequest => service.change(request, call).await,
     v1::DeleteArticleRequest => service.delete(request, call).await,
 });
 
-impl Service {
+impl Knowledge {
     async fn save(
         &self,
         request: &v1::SaveArticleRequest,
@@ -62,7 +62,7 @@ impl Service {
             } else {
                 (self.begin(&request.article_id, request.revision, &mut writes)).await?
             };
-            images::claim(&self.context, &text.image_ids, &mut writes).await?;
+            images::claim(&self.files, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
             let events =

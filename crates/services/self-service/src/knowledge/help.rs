@@ -35,7 +35,7 @@ use tokio::time::timeout;
 use self::pages::{Page, View};
 use crate::knowledge::budget::Turn;
 use crate::knowledge::model::{self, split_id};
-use crate::knowledge::{Service, budget, language, read, search, v1, votes};
+use crate::knowledge::{Knowledge, budget, language, read, search, v1, votes};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -44,7 +44,7 @@ const REQUEST_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of tags that are read from `Accept-Language`.
 const PREFERENCES_MAX: usize = 8;
 
-pub(crate) fn router(service: Arc<Service>) -> Router {
+pub(crate) fn router(service: Arc<Knowledge>) -> Router {
     Router::new()
         .route("/help", get(serve))
         .route("/help/", get(serve))
@@ -52,7 +52,7 @@ pub(crate) fn router(service: Arc<Service>) -> Router {
         .with_state(service)
 }
 
-async fn serve(State(service): State<Arc<Service>>, request: Request) -> Response {
+async fn serve(State(service): State<Arc<Knowledge>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let respond = async {
         let permits = match segments(&request)[..] {
@@ -77,7 +77,7 @@ async fn serve(State(service): State<Arc<Service>>, request: Request) -> Respons
     response
 }
 
-fn failure(service: &Service, request: &Parts, refused: &Refusal) -> Response {
+fn failure(service: &Knowledge, request: &Parts, refused: &Refusal) -> Response {
     let status = match refused.reason() {
         ErrorReason::NotFound | ErrorReason::FieldInvalid => StatusCode::NOT_FOUND,
         ErrorReason::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
@@ -110,7 +110,7 @@ fn preferences(request: &Parts) -> Vec<String> {
     tags.take(PREFERENCES_MAX).collect()
 }
 
-impl Service {
+impl Knowledge {
     async fn respond(&self, request: &Parts, turn: &Turn) -> Result<Response, Refusal> {
         let cached = |content_type: String| {
             let caching = (header::CACHE_CONTROL, "private, max-age=600".to_owned());
@@ -159,9 +159,7 @@ impl Service {
 
     /// Returns the frame of a page, with the company's name and logo.
     fn page(&self, language: &str, versions: Vec<(String, String)>) -> Page {
-        let widgets = self.context.links.widgets.get().ok();
-        let widget = widgets.and_then(|widgets| widgets.for_help_center(language));
-        let mut brand = widget.unwrap_or_default();
+        let mut brand = self.widgets.for_help_center(language).unwrap_or_default();
         if brand.title.is_empty() {
             brand.title = self.context.company_name();
         }

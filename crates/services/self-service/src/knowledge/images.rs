@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use files::assets::{self, AssetRecord};
+use files::{AssetKind, Files};
 use kit::token::{ScopedPurpose, TokenPurpose};
-use kit::{AssetKind, CONTROL_GROUP, Entity as _, HOUR_MS, ServiceContext, Stored, Transaction};
+use kit::{CONTROL_GROUP, Entity as _, HOUR_MS, ServiceContext, Stored, Transaction};
 use ports::requests::errors::{field_invalid, message_too_large, not_found};
 use proto_api::v1::Refusal;
 
 use crate::knowledge::markdown::{IMAGE_PATH, image_id};
 use crate::knowledge::stored::{Image, Text};
 use crate::knowledge::v1::{self, Markup, MarkupKind};
-use crate::knowledge::{Service, model, read};
+use crate::knowledge::{Knowledge, model, read};
 
 /// An image must fit into one request.
 pub const IMAGE_BYTES_MAX: usize = 1_000_000;
@@ -50,7 +51,7 @@ impl AssetRecord for Image {
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::UploadArticleImageRequest => service.upload(request).await,
     v1::GetArticleImageRequest => {
         let (content_type, data) = service.image(&request.image_id).await?;
@@ -60,16 +61,16 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 /// Makes `writes` keep the images that a text uses.
 pub(crate) async fn claim(
-    context: &ServiceContext,
+    files: &Files,
     ids: &[String],
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
     let missing =
         |id: &str| field_invalid("content.body", format!("shows {id}, which is no image"));
-    assets::claim::<Image>(context, ids, writes, missing).await
+    assets::claim::<Image>(files, ids, writes, missing).await
 }
 
-impl Service {
+impl Knowledge {
     pub(crate) async fn upload(
         &self,
         request: &v1::UploadArticleImageRequest,
@@ -81,7 +82,7 @@ impl Service {
             }
             _ => {}
         }
-        let id = assets::put::<Image>(&self.context, request.data.clone()).await?;
+        let id = assets::put::<Image>(&self.files, request.data.clone()).await?;
         Ok(v1::UploadArticleImageResponse { path: format!("{IMAGE_PATH}{id}"), image_id: id })
     }
 
@@ -90,8 +91,7 @@ impl Service {
         if !model::is_image_id(id) {
             return Err(field_invalid("image_id", "must be 64 hexadecimal digits"));
         }
-        let (file, bytes) =
-            self.context.links.kept_files.get()?.get_asset(AssetKind::Image, id).await?;
+        let (file, bytes) = self.files.get_asset(AssetKind::Image, id).await?;
         Ok((file.content_type, bytes))
     }
 

@@ -6,9 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use kit::portable::{
-    self, Exported, File, ImportRun, Item, Outcome, Portable, Verdict, permanent_problem,
-};
+use interchange::{Exported, File, ImportRun, Item, Outcome, Portable, Verdict, permanent_problem};
 use kit::{CONTROL_GROUP, Entity as _, Order, Scan, Transaction, contended, not_allowed};
 use ports::requests::errors::internal;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
@@ -18,14 +16,14 @@ use crate::knowledge::markdown::IMAGE_PATH;
 use crate::knowledge::model::{self, DRAFT, Edit, text_id};
 use crate::knowledge::stored::{Article, Text};
 use crate::knowledge::v1::{ArticleAction, ArticleContent, UploadArticleImageRequest};
-use crate::knowledge::{Service, images};
+use crate::knowledge::{Knowledge, images};
 
 /// The number of articles on a page of an export. Each can have 30 MB of images.
 const PAGE_ARTICLES: u32 = 2;
 const CATEGORY_CHARS_MAX: usize = 60;
 
 /// Returns an article's ID. Translations with the same source slug get the same slug here.
-fn id_of(article: &portable::Article) -> Result<String, Refusal> {
+fn id_of(article: &interchange::Article) -> Result<String, Refusal> {
     let language = if article.language.is_empty() { "en" } else { &article.language };
     match article.slug.as_str() {
         slug if model::is_slug(slug) => model::new_id(slug, language, ""),
@@ -34,10 +32,10 @@ fn id_of(article: &portable::Article) -> Result<String, Refusal> {
     }
 }
 
-impl Service {
+impl Knowledge {
     async fn checked_text(
         &self,
-        article: &portable::Article,
+        article: &interchange::Article,
         body: String,
     ) -> Result<Text, Refusal> {
         let content = ArticleContent {
@@ -59,7 +57,7 @@ impl Service {
     /// Stores an article's images, and returns its body with their new paths.
     async fn import_images(
         &self,
-        article: &portable::Article,
+        article: &interchange::Article,
         run: &dyn ImportRun,
         outcome: &mut Outcome,
     ) -> Result<String, Refusal> {
@@ -85,7 +83,7 @@ impl Service {
 
     async fn import_article(
         &self,
-        article: &portable::Article,
+        article: &interchange::Article,
         run: &dyn ImportRun,
     ) -> Result<Outcome, Refusal> {
         let store = &self.context.store;
@@ -104,7 +102,7 @@ impl Service {
         let text = self.checked_text(article, body).await?;
         let mut writes = Transaction::default();
         writes.require_absent::<Article>(&id);
-        images::claim(&self.context, &text.image_ids, &mut writes).await?;
+        images::claim(&self.files, &text.image_ids, &mut writes).await?;
         let author = Principal {
             role: Role::Admin.into(),
             name: "import".to_owned(),
@@ -121,7 +119,7 @@ impl Service {
         Ok(outcome)
     }
 
-    async fn export_article(&self, article: &Article) -> Result<portable::Article, Refusal> {
+    async fn export_article(&self, article: &Article) -> Result<interchange::Article, Refusal> {
         let id = text_id(&article.id, article.published_version);
         let text = self.context.store.get::<Text>(CONTROL_GROUP, &id).await?;
         let text = text.ok_or_else(contended)?.value;
@@ -131,7 +129,7 @@ impl Service {
             images.push(File { reference: format!("{IMAGE_PATH}{id}"), data, ..File::default() });
         }
         let (slug, language) = model::split_id(&article.id);
-        Ok(portable::Article {
+        Ok(interchange::Article {
             id: String::new(),
             slug: slug.to_owned(),
             language: language.to_owned(),
@@ -147,7 +145,7 @@ impl Service {
 }
 
 #[async_trait::async_trait]
-impl Portable for Service {
+impl Portable for Knowledge {
     async fn import(&self, items: &[Item], run: &dyn ImportRun) -> Result<Vec<Outcome>, Refusal> {
         let mut outcomes = Vec::new();
         for item in items {

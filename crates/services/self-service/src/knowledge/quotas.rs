@@ -2,12 +2,12 @@
 
 use kit::{CONTROL_GROUP, Entity as _, ProblemSource, Quota};
 
-use crate::knowledge::Service;
+use crate::knowledge::Knowledge;
 use crate::knowledge::edit::ARTICLES_MAX;
 use crate::knowledge::images::IMAGES_MAX;
 use crate::knowledge::stored::{Article, Image, Text};
 
-impl ProblemSource for Service {
+impl ProblemSource for Knowledge {
     fn quotas(&self) -> Vec<Quota> {
         let replica = self.context.store.replica(CONTROL_GROUP);
         let Some(replica) = replica.filter(|replica| replica.is_leader()) else {

@@ -14,12 +14,12 @@ use crate::knowledge::budget::Turn;
 use crate::knowledge::model::{self, split_id, text_id};
 use crate::knowledge::stored::{Article, Text, Votes};
 use crate::knowledge::v1::{self, ArticleState, Markup};
-use crate::knowledge::{Service, language, markdown};
+use crate::knowledge::{Knowledge, language, markdown};
 
 const PAGE: PageLimits = PageLimits { default: 100, max: 500 };
 const CATEGORIES_MAX: usize = 500;
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::ListArticlesRequest => {
         let owned = service.clone();
         let request = request.clone();
@@ -63,7 +63,7 @@ pub(crate) fn translations(records: &Snapshot, id: &str) -> Result<Vec<String>, 
     Ok(all.map(|stored| stored.value.id).filter(|other| other != id).collect())
 }
 
-impl Service {
+impl Knowledge {
     /// Describes an article to staff. `origin` is set if the article is in the help center.
     pub(crate) fn summary(
         &self,

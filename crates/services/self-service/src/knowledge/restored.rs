@@ -4,7 +4,7 @@ use kit::recovery::endings::{Ending, Repeater};
 use kit::{CONTROL_GROUP, Transaction, contended};
 use proto_api::v1::{Principal, Refusal};
 
-use crate::knowledge::Service;
+use crate::knowledge::Knowledge;
 use crate::knowledge::edit::{remove, writes_between};
 use crate::knowledge::model::Edit;
 use crate::knowledge::stored::Article;
@@ -46,7 +46,7 @@ impl Withdrawal {
 }
 
 #[async_trait::async_trait]
-impl Repeater for Service {
+impl Repeater for Knowledge {
     async fn repeat(&self, endings: &[Ending]) -> Result<(), Refusal> {
         for ending in endings {
             let (id, name) = ending.subject.split_once('/').unwrap_or_default();
@@ -58,7 +58,7 @@ impl Repeater for Service {
     }
 }
 
-impl Service {
+impl Knowledge {
     async fn withdraw_again(&self, id: &str, withdrawal: Withdrawal) -> Result<(), Refusal> {
         let store = &self.context.store;
         let Some(found) = store.get::<Article>(CONTROL_GROUP, id).await? else {

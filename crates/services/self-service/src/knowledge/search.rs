@@ -9,6 +9,7 @@ mod confidence;
 pub(crate) mod evaluation;
 pub(crate) mod failed_searches;
 mod grouping;
+pub(crate) mod matches;
 mod question;
 mod ranking;
 mod semantic;
@@ -22,9 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{
-    ArticleMatch, ArticleQuery, Entity as _, Knowledge, ReplySources, Snapshot, Stored, principal,
-};
+use kit::{Entity as _, Snapshot, Stored, principal};
 use parking_lot::Mutex;
 use ports::requests::errors::{RefusalExt as _, internal, refusal};
 use ports::requests::limits::{self, PageLimits};
@@ -37,7 +36,8 @@ use crate::knowledge::budget::Turn;
 use crate::knowledge::model::{self, split_id, text_id};
 use crate::knowledge::search::catalog::{Catalog, Entry, Found, Search, Source};
 use crate::knowledge::stored::{Article, Publication, Text, Votes};
-use crate::knowledge::{Service, language, markdown, read, v1};
+use crate::knowledge::{Knowledge, language, markdown, read, v1};
+use crate::{ArticleMatch, ArticleQuery};
 
 pub(crate) const RESULTS: PageLimits = PageLimits { default: 5, max: 20 };
 /// How long a search waits for a build before it uses the outdated catalog.
@@ -73,7 +73,7 @@ pub(crate) enum Scope<'a> {
     Account(&'a str),
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::SearchHelpRequest => service.help(request, call).await,
     v1::SearchArticlesRequest => service.search_for_staff(request, call).await,
 });
@@ -121,7 +121,7 @@ fn failed(error: fulltext::Error) -> Refusal {
     internal(error.to_string())
 }
 
-impl Service {
+impl Knowledge {
     /// Returns the catalog, which is current unless its build takes long.
     pub(crate) async fn indexed(&self) -> Result<Arc<Indexed>, Refusal> {
         let store = &self.context.store;
@@ -314,16 +314,10 @@ impl Service {
     }
 }
 
-#[async_trait::async_trait]
-impl ReplySources for Service {
-    async fn sources(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
-        self.search_public(query).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Knowledge for Service {
-    async fn record_rejection(&self, query: &ArticleQuery) {
+impl Knowledge {
+    /// Lists a question among the failed searches, because the customer has rejected its answer.
+    /// It is not counted again if its search had no confident match.
+    pub async fn record_rejection(&self, query: &ArticleQuery) {
         let again = ArticleQuery { record_miss: false, ..query.clone() };
         let found = self.search_public(&again).await.unwrap_or_default();
         if found.iter().any(|hit| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT)
@@ -333,7 +327,9 @@ impl Knowledge for Service {
         }
     }
 
-    async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
+    /// Returns the best matches, best first, within about one second. It never returns an internal
+    /// article or a draft.
+    pub async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
         let search = Search {
             text: query.text.clone(),
             previous: query.previous.clone(),
@@ -358,7 +354,8 @@ impl Knowledge for Service {
         Ok(matches)
     }
 
-    async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
+    /// Returns an article with full confidence, or `None` unless it is published and public.
+    pub async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
         let text = read::public(&self.context.store.local_control(), id).ok()?;
         let origin = self.context.public_url();
         let markup = self.render(&text, &Turn::default()).await;

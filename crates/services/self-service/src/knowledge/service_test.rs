@@ -1,96 +1,81 @@
-//! Tests for `KnowledgeService` and the help center, with fake files and embeddings.
+//! Tests for `KnowledgeService` and the help center, with a fake server of embeddings.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
-use axum::http::Request;
-use kit::testing::FixedStaff;
-use kit::{
-    AnyJob as _, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget,
-    HelpWidgets, Knowledge as _, Models,
-};
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{Request, StatusCode};
+use axum::routing::post;
+use contact::widget::v1 as widget;
+use files::testing::PNG;
+use kit::{AnyJob as _, Entity as _};
 use parking_lot::Mutex;
-use ports::requests::errors::internal;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{MemoryAssets, TestNode, deref_to_node, provide};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use serde_json::{Value, json};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
+use tickets::testing::Neighbors;
 use tower::ServiceExt as _;
 
+use crate::ArticleQuery;
+use crate::assist::testing::{ModelServer, Task};
+use crate::fixture_test::{Base, STAFF};
+use crate::knowledge::markdown::IMAGE_PATH;
 use crate::knowledge::stored::{Image, Text};
 use crate::knowledge::v1::{self, ArticleAction as Action, ArticleState};
-use crate::knowledge::{Service, budget, help, model};
+use crate::knowledge::{Knowledge, budget, help, model};
 
-const STAFF: FixedStaff =
-    FixedStaff(&[("mia", Role::Agent), ("noah", Role::Agent), ("sam", Role::Supervisor)]);
-
-/// The other services.
+/// The embedding model.
 #[derive(Default)]
 struct World {
-    has_model: AtomicBool,
     is_model_down: AtomicBool,
     embedded: Mutex<Vec<String>>,
 }
 
-#[async_trait::async_trait]
-impl Models for World {
-    async fn chat(&self, _: &ChatRequest) -> Result<ChatReply, Refusal> {
-        Err(internal("unused"))
-    }
-
-    fn embedding_model(&self, account: Option<&str>) -> Option<String> {
-        (self.has_model.load(Relaxed) && account != Some("restricted")).then(|| "fake".into())
-    }
-
-    async fn embed(
-        &self,
-        _: Option<&str>,
-        texts: &[String],
-        _: Duration,
-    ) -> Result<Embeddings, Refusal> {
-        if self.is_model_down.load(Relaxed) || texts.iter().any(|text| text == "Rejected") {
-            return Err(internal("down"));
+impl World {
+    fn embed(&self, request: &[u8]) -> Result<String, StatusCode> {
+        let mut request: Value = serde_json::from_slice(request).unwrap();
+        let texts: Vec<String> = serde_json::from_value(request["input"].take()).unwrap();
+        if self.is_model_down.load(Relaxed) {
+            return Err(StatusCode::INTERNAL_SERVER_ERROR);
         }
-        self.embedded.lock().extend_from_slice(texts);
-        let vector = |text: &String| {
-            if text.contains("ets") || text.contains("ferret") {
-                vec![1.0, 0.0]
-            } else {
-                vec![0.0, 1.0]
-            }
-        };
-        Ok(Embeddings { model: "fake".into(), vectors: texts.iter().map(vector).collect() })
-    }
-}
+        if texts.iter().any(|text| text == "Rejected") {
+            return Err(StatusCode::BAD_REQUEST);
+        }
 
-impl HelpWidgets for World {
-    fn for_help_center(&self, _: &str) -> Option<HelpWidget> {
-        let title = "<b>Lark & Way".to_owned();
-        let logo = "data:image/png;base64,AAAA".to_owned();
-        Some(HelpWidget { account: "web\"".to_owned(), title, logo })
+        self.embedded.lock().extend_from_slice(&texts);
+        let data = texts.iter().enumerate().map(|(index, text)| {
+            let is_pet = text.contains("ets") || text.contains("ferret");
+            let embedding = if is_pet { [1, 0] } else { [0, 1] };
+            json!({"index": index, "embedding": embedding})
+        });
+        Ok(json!({"data": Vec::from_iter(data)}).to_string())
     }
 }
 
 struct Fixture {
     node: TestNode,
-    service: Arc<Service>,
+    service: Arc<Knowledge>,
     world: Arc<World>,
-    images: Arc<MemoryAssets>,
+    lower: Neighbors,
 }
 
 deref_to_node!(Fixture);
 
+/// Starts the service. No model may receive the data of the account `restricted`.
 fn fixture() -> Fixture {
-    let mut node = TestNode::default();
-    let world = Arc::new(World::default());
-    provide!(node, world, [models]);
-    let images = Arc::<MemoryAssets>::default();
-    provide!(node, images, [kept_files]);
-    let service = Service::new(&node.context, Arc::new(STAFF));
-    node.serve(crate::knowledge::HANDLERS, service.clone());
-    Fixture { node, service, world, images }
+    let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+    node.add_account("web", "web", "web-us");
+    node.add_account("restricted", "web", "web-de");
+    node.restrict_account("restricted", &["fra"]);
+    let Base { lower, knowledge, .. } = Base::start(&mut node);
+    Fixture { node, service: knowledge, world: Arc::default(), lower }
+}
+
+fn image(label: &str) -> Bytes {
+    [PNG, label.as_bytes()].concat().into()
 }
 
 fn content(title: &str, body: &str) -> v1::ArticleContent {
@@ -183,6 +168,16 @@ impl Fixture {
 
     async fn page(&self, path: &str) -> (u16, String) {
         self.fetch("GET", path, 1).await
+    }
+
+    /// Adds an endpoint with an embedding model, which works for as long as the result is kept.
+    async fn add_model(&self) -> ModelServer {
+        let world = self.world.clone();
+        let embed = move |body: Bytes| std::future::ready(world.embed(&body));
+        let router = axum::Router::new().route("/embeddings", post(embed));
+        let server = ModelServer::start(&self.context.env, router).await.unwrap();
+        server.connect(&self.memory, Task::Embedding);
+        server
     }
 
     fn count(&self, kind: &str) -> u64 {
@@ -326,15 +321,30 @@ async fn help_center_has_the_name_logo_and_contact_form_of_its_widget() {
     assert!(!fixture.page("/help").await.1.contains("/help/contact"));
     assert_eq!(fixture.page("/help/contact/en").await.0, 404);
 
-    let widgets: Arc<dyn HelpWidgets> = fixture.world.clone();
-    fixture.service.context.links.widgets.set(&widgets);
+    let texts = widget::WidgetTexts { title: "<b>Lark & Way".into(), ..Default::default() };
+    let appearance = widget::WidgetAppearance {
+        logo: "data:image/png;base64,AAAA".into(),
+        texts: [("en".to_owned(), texts)].into(),
+        ..Default::default()
+    };
+    let settings = widget::WidgetSettings {
+        enabled: true,
+        appearance: Some(appearance),
+        ..Default::default()
+    };
+    let enable = widget::SetWidgetSettingsRequest {
+        account: "web".into(),
+        settings: Some(settings),
+        ..Default::default()
+    };
+    fixture.node.call(enable).await.unwrap();
     let (_, article) = fixture.page("/help/en/contact").await;
     assert!(article.contains("<title>Our addresses · &lt;b&gt;Lark &amp; Way</title>"));
     assert!(article.contains(r#"<img src="data:image/png;base64,AAAA""#));
     assert!(article.contains("/help/requests/en") && !article.contains("<script"));
     let (_, form) = fixture.page("/help/contact/ar-EG").await;
     assert!(form.contains(r#"<html lang="ar" dir="rtl">"#), "{form}");
-    assert!(form.contains(r#"data-account="web&quot;" data-view="contact""#), "{form}");
+    assert!(form.contains(r#"data-account="web" data-view="contact""#), "{form}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -464,8 +474,8 @@ async fn failed_search_is_exported_and_erased_with_its_customer() {
 #[tokio::test(start_paused = true)]
 async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted() {
     let fixture = fixture();
-    let upload = async |data: &'static str| {
-        let request = v1::UploadArticleImageRequest { data: data.into() };
+    let upload = async |label: &str| {
+        let request = v1::UploadArticleImageRequest { data: image(label) };
         fixture.call("mia", request).await.unwrap().path
     };
     let used = upload("used").await;
@@ -473,20 +483,20 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
     let text = content("A", &format!("![map]({used})"));
     let draft = (fixture.save("mia", Action::Submit, &new("a.en"), text).await).unwrap();
     let signed = &fixture.get("a.en", 0).await.unwrap().markup[0].children[0].url;
-    assert_eq!(fixture.page(signed).await, (200, "used".into()));
+    assert_eq!(fixture.page(signed).await, (200, String::from_utf8_lossy(&image("used")).into()));
     assert_eq!(fixture.page(&format!("{used}?signature=00")).await.0, 404);
     fixture.change("sam", &draft, Action::Publish).await.unwrap();
     assert_eq!(fixture.page(&used).await.0, 200);
 
     let context = &fixture.service.context;
-    let sweeper = files::assets::Sweeper::<Image>::new(context);
+    let sweeper = files::assets::Sweeper::<Image>::new(fixture.lower.files.clone());
     for _ in ["mark", "delete"] {
         let records = context.store.local_control().0;
         for due in Vec::from_iter(records.timers(Image::KIND)) {
             sweeper.fire(&context.store, 0, &due).await.unwrap();
         }
     }
-    assert_eq!(Vec::from_iter(fixture.images.stored.lock().values()), ["used"]);
+    assert_eq!(fixture.lower.assets(), [used.trim_start_matches(IMAGE_PATH)]);
     assert_eq!(fixture.count(Image::KIND), 1);
 }
 
@@ -496,7 +506,7 @@ async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they
     fixture.publish("pets.en", content("Pets", "Pets fly too.")).await;
     fixture.publish("bags.en", content("Bags", "Two are free.")).await;
     fixture.publish("pets.zh-Hans", content("宠物 (pets)", "Pets")).await;
-    fixture.world.has_model.store(true, Relaxed);
+    let _model = fixture.add_model().await;
     assert_eq!(fixture.find("ferret").await, [""; 0]);
     drop(fixture.service.cache.embedding.lock().await);
     assert_eq!(fixture.ask("web", "de", "ferret").await, ["Pets"]);
@@ -518,7 +528,7 @@ async fn internal_articles_are_not_sent_to_the_embedding_endpoint() {
     fixture.publish("pets.en", content("Pets", "Pets fly too.")).await;
     let secret = v1::ArticleContent { internal: true, ..content("Limits", "Secret rules.") };
     fixture.publish("limits.en", secret).await;
-    fixture.world.has_model.store(true, Relaxed);
+    let _model = fixture.add_model().await;
     fixture.find("ferret").await;
     drop(fixture.service.cache.embedding.lock().await);
     assert_eq!(*fixture.world.embedded.lock(), ["Pets", "Pets fly too."]);
@@ -569,8 +579,9 @@ async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips
         let id = format!("{}.en", title.to_lowercase());
         fixture.publish(&id, content(title, title)).await;
     }
-    fixture.world.has_model.store(true, Relaxed);
+    let model = fixture.add_model().await;
     for is_down in [true, false] {
+        model.connect(&fixture.memory, Task::Embedding);
         fixture.world.is_model_down.store(is_down, Relaxed);
         assert_eq!(fixture.find("ferret").await, [""; 0]);
         drop(fixture.service.cache.embedding.lock().await);
@@ -582,10 +593,11 @@ async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips
 #[tokio::test(start_paused = true)]
 async fn slow_images_do_not_delay_pages() {
     let fixture = fixture();
-    let upload = v1::UploadArticleImageRequest { data: "map".into() };
+    let upload = v1::UploadArticleImageRequest { data: image("map") };
     let path = fixture.call("mia", upload).await.unwrap().path;
     fixture.publish("a.en", content("A", &format!("![map]({path})"))).await;
-    fixture.images.is_stuck.store(true, Relaxed);
+    // Reads that are stuck hold all the permits for images.
+    let _stuck = fixture.service.budgets.images.take(None, u32::MAX).await;
     let images = futures::future::join_all((0..budget::READS_MAX).map(|_| fixture.page(&path)));
     let page = async {
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -13,7 +13,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::knowledge::stored::{Article, Votes};
-use crate::knowledge::{Service, budget, read, v1};
+use crate::knowledge::{Knowledge, budget, read, v1};
 
 /// How many of an article's latest voters are recognized.
 const RECENT_MAX: usize = 250;
@@ -42,7 +42,7 @@ impl Votes {
     }
 }
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::VoteArticleRequest => {
         let voter = voter(call)?;
         (service.vote(&request.article_id, &voter, client_network(call), request.helpful)).await?;
@@ -67,7 +67,7 @@ pub(crate) fn network(address: IpAddr) -> String {
     }
 }
 
-impl Service {
+impl Knowledge {
     pub(crate) async fn vote(
         &self,
         id: &str,

@@ -9,9 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kit::{
-    ChatTool, NamedSecret, SecretPurpose, ServiceContext, address_refusal, not_allowed, require,
-};
+use kit::{NamedSecret, SecretPurpose, ServiceContext, address_refusal, not_allowed, require};
 use parking_lot::Mutex;
 use platform::outbound::address_guard::parse_url;
 use platform::outbound::http::root_cause;
@@ -29,6 +27,7 @@ use rmcp::{ClientLifecycleMode, RoleClient, ServiceError, serve_client_with_life
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout};
 
+use crate::ChatTool;
 use crate::bots::Service;
 use crate::bots::answers::log_failure;
 use crate::bots::llm::tools::{PROCEDURE_PREFIX, arguments_of};

@@ -4,10 +4,7 @@
 //! without a confirmation. Any other call ends the loop and goes to the dialogue, which writes its
 //! own confirmation and its own result.
 
-use kit::{
-    ArticleMatch, ChatReply, ChatRequest, ChatTool, ToolCall, ToolRound, Transaction,
-    locate_conversation,
-};
+use kit::{Transaction, locate_conversation};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -20,6 +17,7 @@ use crate::bots::stored::{Call, Reason, Session, Stage};
 use crate::bots::turn::Turn;
 use crate::bots::understanding::fields;
 use crate::bots::v1::{BotField, FieldFormat, Procedure, RunState};
+use crate::{ArticleMatch, ChatReply, ChatRequest, ChatTool, ToolCall, ToolRound};
 
 /// What the name of a procedure's tool starts with. No MCP tool's name does.
 pub(crate) const PROCEDURE_PREFIX: &str = "procedure_";
@@ -186,7 +184,6 @@ impl Service {
         if sources.is_empty() && tools.is_empty() {
             return Ok(Answer::Missing(Reason::LowConfidence));
         }
-        let models = self.context.links.models.get().map_err(|refusal| refusal.message)?;
         let mut request = llm::request(turn, session, question, &sources, tools);
         let (_, budget) = turn.bot.token_limits();
         let mut tokens: u32 = 0;
@@ -196,7 +193,7 @@ impl Service {
                 break;
             }
             request.timeout = deadline.saturating_duration_since(Instant::now());
-            let reply = models.chat(&request).await.map_err(|refusal| refusal.message)?;
+            let reply = self.models.chat(&request).await.map_err(|refusal| refusal.message)?;
             tokens = tokens.saturating_add(reply.tokens);
             if reply.tool_calls.is_empty() || reply.is_truncated {
                 let reply = ChatReply { tokens, ..reply };

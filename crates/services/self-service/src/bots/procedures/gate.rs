@@ -64,7 +64,7 @@ pub(super) struct Subject {
     /// The conversations of that ticket.
     pub(super) ticket_conversation_ids: Vec<String>,
     pub(super) is_synthetic: bool,
-    /// True if the staff user who asks may act for the customer. See [`kit::CustomerAccess`].
+    /// True if the staff user who asks may act for the customer. See [`tickets::CustomerAccess`].
     pub(super) may_act: bool,
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use channels::Threads as _;
 use kit::{
     Address, CONTROL_GROUP, Entity as _, NamedSecret, Order, Scan, Stored, Transaction,
     authorize_private_host, check_revision, has_ended, locate_conversation, not_allowed, principal,
@@ -133,7 +134,7 @@ async fn may_act_on_ticket(
     conversation: &ConversationSummary,
     call: &ForwardCall,
 ) -> Result<bool, Refusal> {
-    let tickets = service.context.links.tickets.get()?;
+    let tickets = &service.tickets;
     let Some(thread) = tickets.thread_of_conversation(&conversation.conversation_id).await? else {
         return Ok(false);
     };
@@ -151,11 +152,11 @@ async fn find_ticket_subject(
     use ConversationState::{Offered, Queued};
     let context = &service.context;
     let caller = principal(call)?;
-    let tickets = context.links.tickets.get()?;
+    let tickets = &service.tickets;
     let missing = || not_found("ticket", id);
     let thread = tickets.thread(id).await?.ok_or_else(missing)?;
     // The tickets service decides whether the caller may see the ticket.
-    context.links.dialogues.get()?.latest(&thread.ticket_id, caller).await?;
+    tickets.dialogue(&thread.ticket_id, caller).await?;
     if thread.is_conversation_open {
         let found = context.api.conversation_as_system(&thread.conversation_id).await?;
         let is_handled = !found.agent.is_empty()

@@ -3,10 +3,12 @@
 //! The proof is stored when a conversation is opened. The rules here can only take it away: for an
 //! account whose senders can be forged, and for a conversation that has an [`UnverifiedAccess`].
 
+use channels::UnverifiedAccess;
 use kit::block_list::ANONYMOUS_PREFIX;
-use kit::{Address, TicketSummary, UnverifiedAccess, locate_conversation};
+use kit::{Address, locate_conversation};
 use ports::requests::errors::is_conversation_gone;
 use proto_api::v1::{ConversationSummary, Refusal};
+use tickets::TicketSummary;
 
 use crate::bots::Service;
 
@@ -19,7 +21,7 @@ impl Service {
             return true;
         };
         let family = config.channel.as_str().split('-').next().unwrap_or_default();
-        let adapter = self.context.links.channels.get().ok().and_then(|all| all.info(account));
+        let adapter = self.channels.info(account);
         FORGEABLE_CHANNELS.contains(&family)
             || adapter.is_some_and(|adapter| !adapter.authenticates_senders)
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use channels::Threads as _;
 use kit::{Job, Next, Stored, Transaction};
 use platform::telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 use ports::{AuditEvent, AuditLog};
@@ -98,7 +99,7 @@ impl Reporter {
 
     /// Adds the run to its ticket, or to the one that this was merged into. This is idempotent.
     async fn add_to_timeline(&self, run: &Run) -> Result<(), Refusal> {
-        let tickets = self.service.context.links.tickets.get()?;
+        let tickets = &self.service.tickets;
         let thread = if run.ticket_id.is_empty() {
             tickets.thread_of_conversation(&run.conversation_id).await?
         } else {

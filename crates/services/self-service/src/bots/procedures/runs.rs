@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use channels::UnverifiedAccess;
 use kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity as _, Redaction, Scan, Stored, Transaction,
-    UnverifiedAccess, contended, locate_conversation, one_line, retry_on_conflict, short_hash,
+    contended, locate_conversation, one_line, retry_on_conflict, short_hash,
 };
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Refusal};

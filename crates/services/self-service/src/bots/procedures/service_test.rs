@@ -5,40 +5,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, Uri};
+use channels::UnverifiedAccess;
 use kit::redaction::Secrets;
-use kit::testing::{self, MemoryAuditLog, MemoryTickets};
+use kit::testing::{self, MemoryAuditLog};
 use kit::{
-    Address, AnyJob as _, CONTROL_GROUP, CustomerAccess, DataSubject, Dialogue, Dialogues,
-    Entity as _, OutboundPause, Redaction, SecretPurpose, ServiceContext, TicketSummary, Tickets,
-    Transaction, UnverifiedAccess,
+    Address, AnyJob as _, CONTROL_GROUP, DataSubject, Entity as _, OutboundPause, Redaction,
+    Registry, SecretPurpose, ServiceContext, Transaction,
 };
 use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use parking_lot::Mutex;
 use platform::Env;
 use platform::outbound::signing;
-use ports::requests::errors::not_found;
 use ports::requests::methods::Handlers;
-use proto_api::v1::{self as api, ConversationSummary, ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{self as api, ConversationSummary, ErrorReason, Principal, Role};
 use records::Key;
 use service_testkit::{
-    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
-    root_as,
+    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, root_as,
 };
+use tickets::testing::Neighbors;
+use tickets::{CustomerAccess, TicketSummary};
 use tokio::sync::Notify;
 use tonic::service::Routes;
 
 use super::rules_test::{call, cancel};
 use super::{Denial, Reporter};
-use crate::bots::metrics::Metrics;
 use crate::bots::stored::{Call, Definition, Proposal, Run};
 use crate::bots::turn::Turn;
 use crate::bots::v1::{self, RunState, StaffGroup};
 use crate::bots::{Service, register};
+use crate::fixture_test::Base;
 
 const KEY: [u8; 32] = [7; 32];
 const TICKET: &str = "T1-1";
 const CONFIG: &str = r#"
+[agent.noah]
+name = "Noah"
+site = "fra"
 [queue.shop]
+members = ["noah"]
 [channel_account.shop]
 channel = "web"
 site = "fra"
@@ -129,36 +133,36 @@ fn conversation(id: &str) -> ConversationSummary {
     }
 }
 
-fn engine(handlers: &mut Handlers<()>) {
+fn engine(handlers: &mut Handlers<Neighbors>) {
     handlers.add::<api::GetConversationRequest>(|_, request, _| {
         conversation_response(Some(conversation(&request.conversation_id)))
     });
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|lower, request, _| {
+        Box::pin(std::future::ready(lower.transcript(&request.conversation_id)))
+    });
+    handlers.add::<tickets::v1::UpdateTicketRequest>(|lower, _, call| Box::pin(lower.update(call)));
 }
 
-/// Shows tickets only to `noah`.
-struct Timelines;
-
-#[async_trait::async_trait]
-impl Dialogues for Timelines {
-    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
-        (caller.name == "noah").then(Dialogue::default).ok_or_else(|| not_found("ticket", id))
+/// Returns the ticket of `c1-1`. Of the agents, only `noah` sees it.
+fn ticket() -> TicketSummary {
+    TicketSummary {
+        customer: Address::of(&conversation("c1-1")),
+        queue: "shop".to_owned(),
+        conversation_ids: vec!["c1-1".to_owned()],
+        customer_access: CustomerAccess::FromCustomer,
+        ..TicketSummary::default()
     }
 }
 
-fn service(context: &ServiceContext) -> Arc<Service> {
-    Arc::new(Service {
-        context: context.clone(),
-        breakers: Default::default(),
-        clients: Default::default(),
-        metrics: Metrics::new(&Default::default()),
-    })
+fn service(context: &ServiceContext, base: &Base) -> Arc<Service> {
+    Arc::new(Service::new(context, &Registry::default(), base.for_bots()))
 }
 
 struct Fixture {
     node: TestNode,
     service: Arc<Service>,
     shop: Arc<Shop>,
-    tickets: Arc<MemoryTickets>,
+    base: Base,
     audit: Arc<MemoryAuditLog>,
     _server: Server,
 }
@@ -170,21 +174,13 @@ impl Fixture {
         let mut node = TestNode::with_routing(&format!("{SAMPLE_ROUTING}{CONFIG}"));
         let shop = Arc::<Shop>::default();
         let (server, origin) = shop.clone().serve(&node.context.env).await;
-        let tickets = Arc::<MemoryTickets>::default();
-        let ticket = TicketSummary {
-            customer: Address::of(&conversation("c1-1")),
-            conversation_ids: vec!["c1-1".to_owned()],
-            customer_access: CustomerAccess::FromCustomer,
-            ..TicketSummary::default()
-        };
-        tickets.0.lock().tickets.insert(TICKET.to_owned(), ticket);
-        provide!(node, tickets, [tickets]);
-        provide!(node, Arc::new(Timelines), [dialogues]);
-        node.serve_engine(&[engine], ());
+        let base = Base::start(&mut node);
+        base.lower.add_ticket(TICKET, &ticket());
+        node.serve_engine(&[engine], base.lower.clone());
         let audit = Arc::<MemoryAuditLog>::default();
-        register(&node.context, &mut node.registry, audit.clone());
-        let service = service(&node.context);
-        let fixture = Self { node, service, shop, tickets, audit, _server: server };
+        register(&node.context, &mut node.registry, base.for_bots(), audit.clone());
+        let service = service(&node.context, &base);
+        let fixture = Self { node, service, shop, base, audit, _server: server };
         let secret =
             fixture.context.vault.seal("secret/shop", signing::format_secret(&KEY).as_bytes());
         fixture.put(CONTROL_GROUP, &secret.bind(SecretPurpose::Bot, &origin)).await;
@@ -281,8 +277,7 @@ async fn change_happens_once_when_the_leader_changes_during_its_call() {
         () = fixture.shop.hanging.notified() => {}
     }
     let leader = testing::second_node(&fixture.service.context, &fixture.memory);
-    leader.links.tickets.set(&(fixture.tickets.clone() as Arc<dyn Tickets>));
-    fixture.fire(service(&leader), &run_id).await;
+    fixture.fire(service(&leader, &fixture.base), &run_id).await;
 
     let ended = fixture.service.finish_run(1, &run_id).await.unwrap().unwrap();
     assert_eq!(ended.reply, "hang is canceled. Refund: 12");
@@ -290,7 +285,7 @@ async fn change_happens_once_when_the_leader_changes_during_its_call() {
     let sent = format!("/orders/hang\n{identity}\n{{\"order\":\"hang\"}}");
     assert_eq!(*fixture.shop.requests.lock(), [sent.clone(), sent]);
     assert_eq!(*fixture.shop.applied_keys.lock(), BTreeSet::from([run_id]));
-    assert_eq!(fixture.tickets.0.lock().comments.len(), 1);
+    assert_eq!(fixture.base.lower.notes(TICKET).len(), 1);
     assert_eq!(fixture.audit.0.lock().len(), 1);
 }
 
@@ -351,8 +346,8 @@ async fn agent_must_vouch_for_an_unverified_customer_and_the_call_says_so() {
 async fn work_that_an_agent_has_created_runs_nothing() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
-    let own = CustomerAccess::FromStaff("user:noah".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = own;
+    let customer_access = CustomerAccess::FromStaff("user:noah".to_owned());
+    fixture.base.lower.add_ticket(TICKET, &TicketSummary { customer_access, ..ticket() });
     for id in ["c1-4", TICKET] {
         let request = v1::RunProcedureRequest { vouched: true, ..request(id, "A1") };
         assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed), "{id}");
@@ -364,7 +359,8 @@ async fn work_that_an_agent_has_created_runs_nothing() {
 async fn own_conversation_gains_nothing_from_another_customers_ticket() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().conversation_ids.push("c1-4".into());
+    let conversation_ids = vec!["c1-1".to_owned(), "c1-4".to_owned()];
+    fixture.base.lower.add_ticket(TICKET, &TicketSummary { conversation_ids, ..ticket() });
     let request = v1::RunProcedureRequest { vouched: true, ..request("c1-4", "A1") };
     assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed));
 }
@@ -423,7 +419,7 @@ async fn daily_limit_of_a_bot_counts_changes_in_the_accounts_other_cells() {
 async fn ticket_that_a_colleague_has_created_runs_nothing() {
     let fixture = Fixture::new().await;
     let customer_access = CustomerAccess::FromStaff("user:olivia".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = customer_access;
+    fixture.base.lower.add_ticket(TICKET, &TicketSummary { customer_access, ..ticket() });
     assert_eq!(fixture.run_as("noah", &request(TICKET, "A1")).await, Err(ErrorReason::NotAllowed));
 }
 
@@ -431,7 +427,7 @@ async fn ticket_that_a_colleague_has_created_runs_nothing() {
 async fn ticket_that_an_integration_has_filed_runs_procedures() {
     let fixture = Fixture::new().await;
     let customer_access = CustomerAccess::FromStaff("key:shop".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = customer_access;
+    fixture.base.lower.add_ticket(TICKET, &TicketSummary { customer_access, ..ticket() });
     fixture.run_as("noah", &request(TICKET, "A1")).await.unwrap();
 }
 
@@ -528,7 +524,7 @@ async fn repeated_request_makes_one_call_whose_values_are_not_in_the_audit_log()
     assert_eq!(fixture.shop.requests.lock().len(), 1);
 
     fixture.fire(fixture.service.clone(), &run.run_id).await;
-    let note = fixture.tickets.0.lock().comments.remove(0);
+    let note = fixture.base.lower.notes(TICKET).remove(0);
     let heading = r#"noah ran the procedure "Cancel an order". It succeeded."#;
     assert!(note.starts_with(heading), "{note}");
     assert!(note.contains("order: ZEBRA"), "{note}");

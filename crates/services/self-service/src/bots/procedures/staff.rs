@@ -1,10 +1,10 @@
 //! Which staff may run a procedure, whether they may vouch, and how often they may run it.
 
-use kit::daily_limits::Limit;
 use kit::{not_allowed, principal};
 use ports::requests::errors::RefusalExt as _;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use tickets::daily_limits::{Limit, count_daily};
 
 use crate::bots::Service;
 use crate::bots::v1::{Procedure, StaffGroup};
@@ -70,7 +70,7 @@ impl Service {
         let per_day = procedure.runs_per_day() as usize;
         let limit = Limit { name: "runs of a procedure", per_day };
         let subject = format!("{}/{}", procedure.name, principal(call)?.label());
-        match self.context.count_daily(limit, &subject, call).await {
+        match count_daily(&self.context, limit, &subject, call).await {
             // A client would repeat a call that is only rate-limited.
             Err(refused) if refused.reason() == ErrorReason::RateLimited => {
                 let message = format!(

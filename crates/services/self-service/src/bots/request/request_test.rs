@@ -1,7 +1,6 @@
 //! Tests for the dialogue of procedures.
 
-use kit::ArticleMatch;
-
+use crate::ArticleMatch;
 use crate::bots::model::{Answer, Dialogue, Query, Step};
 use crate::bots::model_test::article;
 use crate::bots::request::Offer;

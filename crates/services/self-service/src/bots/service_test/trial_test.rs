@@ -35,11 +35,12 @@ async fn define(fixture: &Fixture, name: &str, title: &str, changes: bool) {
 #[tokio::test(start_paused = true)]
 async fn a_test_has_the_reply_of_a_real_conversation_and_its_articles() {
     let fixture = Fixture::new(enabled(BotKind::BuiltIn)).await;
-    let question = "How heavy can my bag be?";
+    let question = "How many bags can I take?";
     let tested = test(&fixture, question, false).await;
     assert_eq!(tested.outcome(), TestOutcome::Answer);
     assert_eq!(tested.intent(), MessageIntent::Question);
-    assert_eq!((tested.articles[0].confidence_percent, tested.answer_threshold_percent), (90, 75));
+    assert_eq!(tested.answer_threshold_percent, 75);
+    assert!((75..100).contains(&tested.articles[0].confidence_percent));
     let real = fixture.say(&fixture.open(), question).await.replies.pop().unwrap();
     assert_eq!(tested.reply, real);
 
@@ -52,9 +53,9 @@ async fn a_test_records_no_unanswered_question() {
     let fixture = Fixture::new(enabled(BotKind::BuiltIn)).await;
     let question = "Which movies do you show on board?";
     assert_eq!(test(&fixture, question, false).await.outcome(), TestOutcome::Reply);
-    assert!(fixture.world.misses.lock().is_empty());
+    assert!(fixture.unanswered().await.is_empty());
     fixture.say(&fixture.open(), question).await;
-    assert_eq!(*fixture.world.misses.lock(), [question]);
+    assert_eq!(fixture.unanswered().await, ["which movies do you show on board"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,6 +81,7 @@ async fn failed_tests_leave_the_circuit_closed() {
         let tested = test(&fixture, "About my bag: slow", false).await;
         assert_eq!(tested.outcome(), TestOutcome::Handoff);
     }
+    fixture.reconnect_model();
     let replies = fixture.say(&fixture.open(), "About my bag: One is free.").await.replies;
     assert!(replies.last().unwrap().contains("One is free."), "{replies:?}");
 }

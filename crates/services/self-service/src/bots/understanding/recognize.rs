@@ -5,9 +5,9 @@
 
 use std::cmp::Reverse;
 
-use kit::ArticleMatch;
 use types::text::is_east_asian;
 
+use crate::ArticleMatch;
 use crate::bots::understanding::intent::{self, Intent};
 use crate::bots::understanding::phrases;
 use crate::bots::v1::Procedure;

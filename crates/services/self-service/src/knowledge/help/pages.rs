@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kit::HelpWidget;
+use contact::HelpWidget;
 use kit::wording::locales;
 
 use super::html::{self, escape};

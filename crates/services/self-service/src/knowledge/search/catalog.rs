@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fulltext::{Document, Error, Index, Query};
-use kit::ArticleMatch;
 use parking_lot::Mutex;
 
+use crate::ArticleMatch;
 use crate::knowledge::model::split_id;
 use crate::knowledge::search::confidence::{self, Rating};
 use crate::knowledge::search::question;
@@ -432,7 +432,7 @@ fn results(ranking: &Ranking<'_>, limit: usize) -> Vec<Found> {
 
 #[cfg(test)]
 mod tests {
-    use kit::ArticleVerdict;
+    use crate::ArticleVerdict;
 
     use super::*;
 

@@ -13,8 +13,7 @@
 //! al., 2020), with 20 to 77 articles and 0 to 100 sample questions for each, and with the embeddings
 //! of all-MiniLM-L6-v2. `.ci/full article-search embeddings` measures a change.
 
-use kit::ArticleMatch;
-
+use crate::ArticleMatch;
 use crate::knowledge::search::ranking::{Evidence, Reading};
 
 /// The weight of a lift, relative to the score from keywords.

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fulltext::Error;
-use kit::{ArticleMatch, ArticleVerdict};
 
 use crate::knowledge::model::{QUESTIONS_MAX, split_id};
 use crate::knowledge::search::catalog::{Catalog, Entry, Found, Search};
 use crate::knowledge::search::semantic::{self, Embedding, Embeddings};
 use crate::knowledge::search::variants::Variant;
 use crate::knowledge::v1::ArticleContent;
+use crate::{ArticleMatch, ArticleVerdict};
 
 /// The number of parts of the articles that are removed in turn.
 const PARTS: usize = 5;

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::{
-    ArticleMatch, ArticleVerdict, DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData,
-    Redaction, Scan, ServiceContext, Transaction, principal,
+    DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData, Redaction, Scan,
+    ServiceContext, Transaction, principal,
 };
 use ports::requests::errors::no_routing_config;
 use ports::requests::normalize;
@@ -29,7 +29,8 @@ use tokio::time::timeout;
 use crate::knowledge::search::catalog::Search;
 use crate::knowledge::search::{Scope, grouping, is_current};
 use crate::knowledge::stored::FailedSearch;
-use crate::knowledge::{Service, language, v1};
+use crate::knowledge::{Knowledge, language, v1};
+use crate::{ArticleMatch, ArticleVerdict};
 
 /// At about 300 bytes each, the slots of a cell take 5 MB.
 const SLOTS: u64 = 16_384;
@@ -53,7 +54,7 @@ kit::entity!(|search| FailedSearch {
     expires_at_ms: search.last_wall_ms + RETENTION_MS,
 });
 
-kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+kit::declare_handlers!(|service: &Arc<Knowledge>, request, call| {
     v1::ListFailedSearchesRequest => service.list_failed(call).await,
     v1::DismissFailedSearchesRequest => service.dismiss_failed(request, call).await,
 });
@@ -131,7 +132,7 @@ async fn store_failure(context: &ServiceContext, failed: FailedSearch) -> Result
 }
 
 #[async_trait::async_trait]
-impl PersonalData for Service {
+impl PersonalData for Knowledge {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let found = self.context.store.scan_cells::<FailedSearch>(owned_by(subject)).await?;
         let export = |(_, failed): (u32, FailedSearch)| {
@@ -160,7 +161,7 @@ impl PersonalData for Service {
     }
 }
 
-impl Service {
+impl Knowledge {
     /// Stores a failed search, and waits briefly for that. `customer` is empty if it is unknown.
     pub(crate) async fn record_failure(
         &self,

@@ -10,15 +10,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{Models, RetryPolicy, Snapshot};
+use kit::{RetryPolicy, Snapshot};
 use ports::requests::errors::internal;
 use proto_api::v1::Refusal;
 use tokio::time::{sleep, timeout};
 
+use crate::Models;
 use crate::knowledge::search::catalog::{Entry, Search};
 use crate::knowledge::search::ranking::dot;
 use crate::knowledge::search::{Indexed, Scope};
-use crate::knowledge::{Service, read};
+use crate::knowledge::{Knowledge, read};
 
 /// The lift from which an article is a result without sharing a word with the question.
 pub(crate) const LIFT_MIN: f32 = 0.2;
@@ -94,7 +95,7 @@ pub(crate) fn lifts(
     found
 }
 
-impl Service {
+impl Knowledge {
     /// Embeds the parts of a question, if semantic search is ready and may receive them.
     pub(crate) async fn embed_question(
         &self,
@@ -107,7 +108,7 @@ impl Service {
             Scope::Unrestricted => None,
             Scope::Account(account) => Some(account),
         };
-        let models = self.context.links.models.get().ok()?;
+        let models = &self.models;
         let model = models.embedding_model(None)?;
         if indexed.embedded_by.lock().as_ref() != Some(&model) {
             self.start_embedding(indexed.clone(), model.clone());
@@ -134,14 +135,14 @@ impl Service {
             return;
         };
         let context = self.context.clone();
+        let models = self.models.clone();
         let task = async move {
             let embed = async {
-                let models = context.links.models.get()?;
                 let mut missing = indexed.catalog.entries.clone();
                 missing.retain(|entry| lacks(entry, &model));
                 for entries in missing.chunks(ARTICLES_PER_CALL) {
                     let records = context.store.local_control();
-                    embed_accepted(&*models, &records, entries, &model).await?;
+                    embed_accepted(&models, &records, entries, &model).await?;
                 }
                 Ok::<_, Refusal>(())
             };
@@ -172,7 +173,7 @@ fn lacks(entry: &Entry, model: &str) -> bool {
 /// Embeds articles together, or else one by one. An article that fails while the endpoint accepts
 /// another text gets an empty vector, so it is not sent again until it changes.
 async fn embed_accepted(
-    models: &dyn Models,
+    models: &Models,
     records: &Snapshot,
     entries: &[Arc<Entry>],
     model: &str,
@@ -197,7 +198,7 @@ async fn embed_accepted(
 }
 
 async fn embed_articles(
-    models: &dyn Models,
+    models: &Models,
     records: &Snapshot,
     entries: &[Arc<Entry>],
     model: &str,

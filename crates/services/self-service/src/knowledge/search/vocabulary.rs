@@ -130,7 +130,7 @@ impl Vocabulary {
 
 #[cfg(test)]
 mod tests {
-    use kit::ArticleMatch;
+    use crate::ArticleMatch;
 
     use crate::knowledge::search::catalog::{Catalog, Search};
     use crate::knowledge::v1::ArticleContent;
