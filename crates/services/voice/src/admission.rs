@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use customers::Customers;
 use kit::block_list::Blocked;
-use kit::{Headroom, ServiceContext, Transaction, one_line, short_hash};
+use kit::{Headroom, Transaction, one_line, short_hash};
 use ports::requests::errors::is_transient;
 use ports::requests::limits::SHORT_BYTES_MAX;
 use proto_api::v1::Refusal;
@@ -25,8 +26,7 @@ use crate::{Service, lines};
 const PROFILE_WAIT: Duration = Duration::from_millis(500);
 
 /// Returns the name in the profile that has the caller's number.
-async fn profile_name(context: &ServiceContext, call: &Call) -> Option<String> {
-    let customers = context.links.customers.get().ok()?;
+async fn profile_name(customers: &Customers, call: &Call) -> Option<String> {
     let name = timeout(PROFILE_WAIT, customers.caller_name(&call.identity())).await.ok()?.ok()?;
     (!name.is_empty()).then(|| one_line(&name, SHORT_BYTES_MAX))
 }
@@ -66,7 +66,7 @@ pub(crate) async fn admit(
         started_wall_ms: now_ms,
         ..Call::default()
     };
-    if let Some(name) = profile_name(context, &call).await {
+    if let Some(name) = profile_name(&cell.service.customers, &call).await {
         call.display_name = name;
     }
     let leg = Leg { channel_id: channel.id.clone(), exists: true, ..Leg::default() };

@@ -9,7 +9,7 @@ mod recordings_test;
 use std::io::Cursor;
 
 use hound::{SampleFormat, WavReader, WavSpec, WavWriter};
-use kit::SpokenSegment;
+use self_service::SpokenSegment;
 
 /// The samples in one second of telephone audio.
 const SAMPLE_RATE: u32 = 8_000;

@@ -19,6 +19,7 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
+use contact::Incidents;
 use kit::{Registry, ServiceContext};
 use parking_lot::Mutex;
 
@@ -30,18 +31,20 @@ kit::include_messages!("antiphon.hotline", stored);
 #[derive(Clone)]
 struct Hotlines {
     context: ServiceContext,
+    incidents: Arc<Incidents>,
     /// The address on which this node receives SIP.
     address: Option<SocketAddr>,
     redirector: Arc<Mutex<Redirector>>,
 }
 
 impl Hotlines {
-    fn new(context: &ServiceContext, address: Option<SocketAddr>) -> Self {
-        Self {
-            context: context.clone(),
-            address,
-            redirector: Arc::new(Mutex::new(Redirector::new(context.clone()))),
-        }
+    fn new(
+        context: &ServiceContext,
+        incidents: Arc<Incidents>,
+        address: Option<SocketAddr>,
+    ) -> Self {
+        let redirector = Arc::new(Mutex::new(Redirector::new(context.clone(), incidents.clone())));
+        Self { context: context.clone(), incidents, address, redirector }
     }
 }
 
@@ -50,18 +53,18 @@ impl Hotlines {
 ///
 /// # Errors
 /// Fails if the address cannot be bound.
-pub fn register(
+pub(crate) fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     listen: Option<SocketAddr>,
+    incidents: Arc<Incidents>,
 ) -> io::Result<()> {
-    kit::use_links!(registry, context.links, [incidents]);
     context.names_sites(settings::rename_site, |hotline, _| {
         Some(format!("hotline {} sends calls to the site: remove that target", hotline.account))
     });
     let socket = listen.map(bind).transpose()?;
     let address = socket.as_ref().map(UdpSocket::local_addr).transpose()?;
-    let hotlines = Hotlines::new(context, address);
+    let hotlines = Hotlines::new(context, incidents, address);
     if let Some(socket) = socket {
         let socket = server::register_socket(socket, &context.env.edge)?;
         let task = server::run(hotlines.clone(), socket);

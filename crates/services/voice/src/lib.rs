@@ -37,11 +37,18 @@ mod softphone;
 mod view;
 mod web;
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use contact::Incidents;
+use customers::Customers;
+use files::Files;
 use kit::{Registry, ServiceContext};
 use platform::Compute;
 use platform::outbound::phone::{self, Plans};
+use self_service::Models;
+use tickets::Tickets;
 
 pub use asterisk::health::METRICS;
 pub use audio::prompt_wav::{PromptWav, to_prompt_wav};
@@ -49,9 +56,30 @@ pub use audio::prompts::UPLOAD_BYTES_MAX;
 
 kit::include_messages!("antiphon.voice", stored);
 
+/// What the service needs besides its context.
+pub struct Deps {
+    /// The UDP address on which the hotline receives SIP, if it does.
+    pub sip: Option<SocketAddr>,
+    /// Stores prompts and recordings.
+    pub files: Arc<Files>,
+    /// Knows the names of callers.
+    pub customers: Arc<Customers>,
+    /// Receives the recordings, and decides whom an agent may call.
+    pub tickets: Arc<Tickets>,
+    /// Has the notices that callers hear.
+    pub incidents: Arc<Incidents>,
+    /// Reads out prompts, and transcribes recordings.
+    pub models: Arc<Models>,
+}
+
 /// The state of the service on one node.
 pub(crate) struct Service {
     pub(crate) context: ServiceContext,
+    pub(crate) files: Arc<Files>,
+    pub(crate) customers: Arc<Customers>,
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) incidents: Arc<Incidents>,
+    pub(crate) models: Arc<Models>,
     pub(crate) clients: platform::outbound::http::Clients,
     pub(crate) health: asterisk::health::Health,
     pub(crate) prompts: audio::prompts::Prompts,
@@ -71,13 +99,14 @@ impl Service {
     }
 }
 
-/// Adds the service to a node. It does nothing until an Asterisk is configured.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(
-        registry,
-        context.links,
-        [customer_requests, customers, dialogues, files, incidents, kept_files, models, tickets]
-    );
+/// Adds the service and the hotline to a node. It takes no call until an Asterisk is configured.
+///
+/// # Errors
+/// Fails if the hotline's address cannot be bound.
+pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -> io::Result<()> {
+    let Deps { sip, files, customers, tickets, incidents, models } = deps;
+    hotline::register(context, registry, sip, incidents.clone())?;
+
     let shared_pool = &context.env.compute;
     let phone_pool = shared_pool.sibling(1).unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot start a thread for phone numbers; using the shared pool");
@@ -85,6 +114,11 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     });
     let service = Arc::new(Service {
         context: context.clone(),
+        files,
+        customers,
+        tickets,
+        incidents,
+        models,
         clients: platform::outbound::http::Clients::default(),
         health: asterisk::health::Health::new(context, &registry.metrics),
         prompts: audio::prompts::Prompts::default(),
@@ -98,6 +132,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let stop = context.stop.clone();
     let task = async move { stop.run_until_cancelled(controller::run(service)).await };
     context.env.edge.spawn("voice", task).detach();
+    Ok(())
 }
 
 const HANDLERS: &[kit::Declare<Arc<Service>>] = &[

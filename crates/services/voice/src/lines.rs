@@ -8,6 +8,7 @@ pub(crate) mod rules;
 
 use std::sync::Arc;
 
+use files::Files;
 use kit::{
     CONTROL_GROUP, Entity as _, Order, Scan, ServiceContext, Stored, Transaction, account_config,
     agent_profile, check_revision, named_hours,
@@ -29,7 +30,7 @@ kit::entity!(|record| LineRecord { kind: "voice_line", id: record.account.clone(
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListLinesRequest => list(&service.context).await,
     v1::GetLineRequest => get_latest(&service.context, &request.account).await,
-    v1::SetLineRequest => set(&service.context, request, call).await,
+    v1::SetLineRequest => set(&service.context, &service.files, request, call).await,
 });
 
 pub(crate) fn allows_site(account: &ChannelAccountConfig, site: &str) -> bool {
@@ -242,6 +243,7 @@ async fn normalize(
 /// two admins cannot give one number to two lines.
 async fn replace(
     context: &ServiceContext,
+    files: &Files,
     request: &v1::SetLineRequest,
 ) -> Result<Transaction, Refusal> {
     let account = voice_account(context, &request.account)?;
@@ -264,7 +266,7 @@ async fn replace(
             None => writes.require_absent::<LineRecord>(name),
         };
     }
-    prompts::claim(context, &audio, &mut writes).await?;
+    prompts::claim(files, &audio, &mut writes).await?;
     let record = LineRecord { account: request.account.clone(), line: Some(line) };
     writes.create_or_update(own, &record);
     Ok(writes)
@@ -272,10 +274,11 @@ async fn replace(
 
 pub(crate) async fn set(
     context: &ServiceContext,
+    files: &Files,
     request: &v1::SetLineRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetLineResponse, Refusal> {
-    let rule = || async { Ok((replace(context, request).await?, ())) };
+    let rule = || async { Ok((replace(context, files, request).await?, ())) };
     context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await?;
     let shown = context.store.read_back(get_latest(context, &request.account)).await?;
     Ok(v1::SetLineResponse { line: shown.line })

@@ -1,10 +1,9 @@
 //! What tickets and customer profiles learn about calls.
 
-use kit::{
-    Address, CallFacts, Calls, Entity as _, Envelope, Scan, ServiceContext, locate_conversation,
-    short_hash,
-};
+use channels::{Envelope, Threads as _};
+use kit::{Address, Entity as _, Scan, ServiceContext, locate_conversation, short_hash};
 use proto_api::v1::Refusal;
+use tickets::{CallFacts, Calls};
 
 use crate::Service;
 use crate::call::conversation_key;
@@ -42,19 +41,17 @@ impl Calls for CallRecords {
 /// Lets the ticket of a call that was just answered count that as its first response. Otherwise it
 /// learns of the answer when the call ends.
 pub(crate) async fn note_answer(service: &Service, call: &Call) -> Result<(), Refusal> {
-    let tickets = service.context.links.tickets.get()?;
-    tickets.thread_of_conversation(&call.conversation_id).await.map(drop)
+    service.tickets.thread_of_conversation(&call.conversation_id).await.map(drop)
 }
 
 /// Links a call's ticket and the ticket or the chat that it was started from with a note on each.
 /// This is idempotent.
 pub(crate) async fn note_source(service: &Service, call: &Call) -> Result<(), Refusal> {
-    let context = &service.context;
     let chat_id = &call.source_conversation_id;
     if call.conversation_id.is_empty() || (chat_id.is_empty() && call.source_ticket_id.is_empty()) {
         return Ok(());
     }
-    let tickets = context.links.tickets.get()?;
+    let tickets = &service.tickets;
     let source = match call.source_ticket_id.as_str() {
         "" => tickets.thread_of_conversation(chat_id).await?,
         id => tickets.thread(id).await?,

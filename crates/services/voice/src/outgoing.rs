@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use customers::CustomerRequests as _;
 use kit::{
     Address, Headroom, ServiceContext, Transaction, not_allowed, owner, principal, short_hash,
 };
@@ -40,7 +41,7 @@ async fn start(
     }
     if !request.ticket_id.is_empty() {
         // This fails unless the user may see the ticket.
-        context.links.dialogues.get()?.latest(&request.ticket_id, user).await?;
+        service.tickets.dialogue(&request.ticket_id, user).await?;
     }
     let source = source.filter(|source| owner(source) == agent);
     let callback =
@@ -71,10 +72,10 @@ async fn start(
             .await
             .map(|(server, started)| (server.site, started))?;
         match callback {
-            Some(callback) => continue_in(context, &mut call, cell, callback, user).await?,
+            Some(callback) => continue_in(service, &mut call, cell, callback, user).await?,
             None => {
                 call.source_ticket_id.clone_from(&request.ticket_id);
-                open(context, &mut call, source.as_ref(), user).await?;
+                open(service, &mut call, source.as_ref(), user).await?;
             }
         }
         call.started_wall_ms = context.now_ms();
@@ -101,12 +102,13 @@ fn choose_line(context: &ServiceContext, user: &Principal, asked: &str) -> Resul
 
 /// Makes the call part of a callback or a voicemail that the agent has accepted.
 async fn continue_in(
-    context: &ServiceContext,
+    service: &Service,
     call: &mut Call,
     cell: u32,
     conversation: &ConversationSummary,
     user: &Principal,
 ) -> Result<(), Refusal> {
+    let context = &service.context;
     let id = &conversation.conversation_id;
     choose_line(context, user, &call.account)?;
     if call_of_consultation(&conversation.thread).is_some() {
@@ -114,7 +116,7 @@ async fn continue_in(
     }
     if call.number != call.customer {
         let called = Address { customer: call.number.clone(), ..call.identity() };
-        context.links.customer_requests.get()?.check_contact(user, &called).await?;
+        service.tickets.check_contact(user, &called).await?;
     }
     if context.store.find::<Call>(cell, &current_key(id)).await?.is_some() {
         return Err(refusal(ErrorReason::WrongState, "the conversation already has a call"));
@@ -131,12 +133,13 @@ async fn continue_in(
 
 /// Gives the agent a new conversation for the call. A refusal leaves their work as it was.
 async fn open(
-    context: &ServiceContext,
+    service: &Service,
     call: &mut Call,
     source: Option<&ConversationSummary>,
     user: &Principal,
 ) -> Result<(), Refusal> {
-    context.links.customer_requests.get()?.check_contact(user, &call.identity()).await?;
+    let context = &service.context;
+    service.tickets.check_contact(user, &call.identity()).await?;
     dialing::spend(context, &call.id, dialing::Reason::User(&user.name)).await?;
     let request = engine::open_request(call, short_hash(&[&call.id]));
     let queue = source.map(|source| source.queue.clone()).unwrap_or_default();

@@ -6,6 +6,7 @@ use kit::{CONTROL_GROUP, SealedValue, ServiceContext, queue_config, require};
 use platform::outbound::phone::{self, Plans};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
+use self_service::Models;
 
 use crate::stored::ClusterSettings;
 use crate::{Service, v1};
@@ -34,8 +35,8 @@ impl kit::Settings for ClusterSettings {
 kit::record_kind!(ClusterSettings);
 
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::GetVoiceSettingsRequest => get(&service.context).await,
-    v1::SetVoiceSettingsRequest => set(&service.context, request, call).await,
+    v1::GetVoiceSettingsRequest => get(&service.context, &service.models).await,
+    v1::SetVoiceSettingsRequest => set(&service.context, &service.models, request, call).await,
 });
 
 /// Returns the settings from the local replica.
@@ -52,14 +53,17 @@ async fn has_turn_secret(context: &ServiceContext) -> Result<bool, Refusal> {
     Ok(context.store.get::<SealedValue>(CONTROL_GROUP, TURN_SECRET).await?.is_some())
 }
 
-pub(crate) async fn get(context: &ServiceContext) -> Result<v1::GetVoiceSettingsResponse, Refusal> {
+pub(crate) async fn get(
+    context: &ServiceContext,
+    models: &Models,
+) -> Result<v1::GetVoiceSettingsResponse, Refusal> {
     let stored = context.store.settings::<ClusterSettings>(SETTINGS_ID).await?;
     let has_turn_secret = has_turn_secret(context).await?;
     Ok(v1::GetVoiceSettingsResponse {
         settings: stored.value.settings,
         revision: stored.revision,
         has_turn_secret,
-        can_synthesize: context.links.models.get().is_ok_and(|models| models.can_speak()),
+        can_synthesize: models.can_speak(),
     })
 }
 
@@ -115,6 +119,7 @@ async fn normalize(
 
 pub(crate) async fn set(
     context: &ServiceContext,
+    models: &Models,
     request: &v1::SetVoiceSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetVoiceSettingsResponse, Refusal> {
@@ -136,6 +141,6 @@ pub(crate) async fn set(
         Ok((writes, ()))
     };
     context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await?;
-    let shown = context.store.read_back(get(context)).await?;
+    let shown = context.store.read_back(get(context, models)).await?;
     Ok(v1::SetVoiceSettingsResponse { settings: shown.settings, revision: shown.revision })
 }

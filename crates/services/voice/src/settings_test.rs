@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use files::Files;
 use kit::block_list::{BLOCK_KIND, Blocked};
 use kit::testing::admin_call;
 use kit::{AnyJob as _, CONTROL_GROUP, Entity as _};
 use platform::outbound::phone::with_plans;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use records::{Key, Record, Txn};
-use service_testkit::{MemoryAssets, SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use self_service::Models;
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
 
 use crate::asterisk::health::Health;
 use crate::asterisk::servers;
@@ -24,7 +26,8 @@ const DE: &str = "phone-de";
 
 struct Fixture {
     node: TestNode,
-    sounds: Arc<MemoryAssets>,
+    files: Arc<Files>,
+    models: Arc<Models>,
 }
 
 deref_to_node!(Fixture);
@@ -35,9 +38,9 @@ impl Fixture {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.restrict_account("web-de", &["fra"]);
         node.add_account(DE, "voice", "web-de");
-        let sounds = Arc::<MemoryAssets>::default();
-        provide!(node, sounds, [kept_files]);
-        Self { node, sounds }
+        let files = files::testing::start(&node.context, &mut node.registry);
+        let models = self_service::assist::testing::models(&node.context);
+        Self { node, files, models }
     }
 
     async fn set_line(&self, account: &str, line: v1::Line) -> Result<(), Refusal> {
@@ -49,7 +52,7 @@ impl Fixture {
             line: Some(line),
             revision: own.map_or(0, |own| own.revision),
         };
-        lines::set(&self.context, &request, &admin_call(&request)).await.map(drop)
+        lines::set(&self.context, &self.files, &request, &admin_call(&request)).await.map(drop)
     }
 
     async fn configure(
@@ -57,7 +60,7 @@ impl Fixture {
         turn_secret: &str,
         change: impl FnOnce(&mut v1::VoiceSettings),
     ) -> Result<(), Refusal> {
-        let mut current = settings::get(&self.context).await.unwrap();
+        let mut current = settings::get(&self.context, &self.models).await.unwrap();
         change(current.settings.as_mut().unwrap());
         let request = v1::SetVoiceSettingsRequest {
             request_id: self.context.env.random.uuid(),
@@ -65,7 +68,7 @@ impl Fixture {
             revision: current.revision,
             turn_secret: turn_secret.to_owned(),
         };
-        settings::set(&self.context, &request, &admin_call(&request)).await.map(drop)
+        settings::set(&self.context, &self.models, &request, &admin_call(&request)).await.map(drop)
     }
 
     async fn set_server(&self, ari_url: &str) -> Result<(), Refusal> {
@@ -84,7 +87,8 @@ impl Fixture {
     }
 
     async fn prompt(&self, frequency_hz: f32) -> Option<v1::Prompt> {
-        let uploaded = prompts::upload(&self.context, &tone(frequency_hz, 8_000, 1, 16)).await;
+        let wav = tone(frequency_hz, 8_000, 1, 16);
+        let uploaded = prompts::upload(&self.context, &self.files, &wav).await;
         Some(v1::Prompt { audio_id: uploaded.unwrap().audio_id, text: String::new() })
     }
 
@@ -292,13 +296,13 @@ async fn only_unused_audio_is_deleted() {
     let used = rules::audio_ids(&line)[0].to_owned();
     fixture.set_line(US, line).await.unwrap();
     let unused = fixture.prompt(880.0).await.unwrap().audio_id;
-    let sweeper = files::assets::Sweeper::<PromptAudio>::new(&fixture.context);
+    let sweeper = files::assets::Sweeper::<PromptAudio>::new(fixture.files.clone());
     for id in [&used, &unused, &used, &unused] {
         let key = Key::new(PromptAudio::KIND, id.as_str());
         let record = fixture.context.store.local_control().0.get(&key).unwrap();
         sweeper.fire(&fixture.context.store, CONTROL_GROUP, &record).await.unwrap();
     }
-    assert_eq!(Vec::from_iter(fixture.sounds.stored.lock().keys().cloned()), [used.as_str()]);
+    assert_eq!(files::testing::assets(&fixture.memory), [used.as_str()]);
     let uri = prompts::media_uri(&fixture.context, "iad", &used).unwrap();
     assert_eq!(uri, format!("sound:https://fra.example.com/voice/prompts/{used}.wav"));
 }

@@ -154,7 +154,7 @@ async fn start(
     let extension = call.extension(leg.serial);
     let answer_sdp = sip::relay_offer(service, &server, &extension, &request.offer_sdp).await?;
     // The visitor's history and erasure must cover the call, whatever becomes of it.
-    context.links.customers.get()?.attach(source, &chat.caller).await?;
+    service.customers.attach(source, &chat.caller).await?;
     engine::hold(context, source).await?;
     let mut writes = Transaction::default();
     writes.create(&call);

@@ -42,7 +42,7 @@ const ERROR_BYTES_MAX: usize = 1_024;
 /// Ends a recording that no controller ends. At 16,000 bytes a second, it stays within
 /// [`RECORDING_BYTES_MAX`].
 const RECORDING_S_MAX: &str = "1500";
-const RECORDING_BYTES_MAX: usize = kit::FILE_BYTES_MAX;
+const RECORDING_BYTES_MAX: usize = files::FILE_BYTES_MAX;
 const NOT_FOUND: u16 = 404;
 const CONFLICT: u16 = 409;
 

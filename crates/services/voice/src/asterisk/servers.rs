@@ -61,7 +61,7 @@ pub(crate) fn follow_site_renames(context: &ServiceContext) {
         |_, _| Some("the site has a phone server: move its calls, and delete it".to_owned()),
     );
     let vault = context.vault.clone();
-    context.links.site_renames.lock().push(Box::new(move |rename, records, writes| {
+    context.extensions.site_renames.lock().push(Box::new(move |rename, records, writes| {
         let former = password_name(rename.from);
         if let Some(sealed) = records.get::<SealedValue>(&former)? {
             let password = vault.seal(&password_name(rename.to), &vault.open(&sealed.value)?);

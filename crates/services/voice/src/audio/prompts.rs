@@ -9,7 +9,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use files::assets::{self, AssetRecord, Sweeper};
-use kit::{AssetKind, DAY_MS, Entity as _, MINUTE_MS, Registry, ServiceContext, Transaction};
+use files::{AssetKind, Files};
+use kit::{DAY_MS, Entity as _, MINUTE_MS, Registry, ServiceContext, Transaction};
 use parking_lot::Mutex;
 use ports::requests::errors::{field_invalid, message_too_large, not_found, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
@@ -61,8 +62,8 @@ impl AssetRecord for PromptAudio {
 }
 
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::UploadPromptRequest => upload(&service.context, &request.wav).await,
-    v1::SynthesizePromptRequest => synthesize(&service.context, &request.text, SPEECH_TIMEOUT).await,
+    v1::UploadPromptRequest => upload(&service.context, &service.files, &request.wav).await,
+    v1::SynthesizePromptRequest => synthesize(service, &request.text, SPEECH_TIMEOUT).await,
 });
 
 /// This node's state for prompts.
@@ -90,7 +91,7 @@ struct SpokenNotice {
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
     let router = axum::Router::new().route(&format!("{PATH}/{{file}}"), axum::routing::get(serve));
     registry.routes.push(router.with_state(service.clone()));
-    registry.jobs.push(Arc::new(Sweeper::<PromptAudio>::new(&service.context)));
+    registry.jobs.push(Arc::new(Sweeper::<PromptAudio>::new(service.files.clone())));
 }
 
 /// Returns the ARI media URI with which a site's Asterisk fetches stored audio from a node nearby.
@@ -111,15 +112,14 @@ pub(crate) fn incident_audio(
     account: &str,
     line: &v1::Line,
 ) -> Option<String> {
-    let text =
-        service.context.links.incidents.get().ok()?.spoken_notice(account, &line.language)?;
+    let text = service.incidents.spoken_notice(account, &line.language)?;
     let recorded = || line.incident_prompt.as_ref().map(|prompt| prompt.audio_id.clone());
     spoken_audio(service, account, text).or_else(recorded)
 }
 
 fn spoken_audio(service: &Arc<Service>, account: &str, text: String) -> Option<String> {
     let context = &service.context;
-    if !context.links.models.get().ok()?.can_speak() {
+    if !service.models.can_speak() {
         return None;
     }
     let mut notices = service.prompts.notices.lock();
@@ -139,7 +139,8 @@ fn spoken_audio(service: &Arc<Service>, account: &str, text: String) -> Option<S
 
 async fn read_out_notice(service: Arc<Service>, account: String, text: String) {
     let context = &service.context;
-    let spoken = context.stop.run_until_cancelled(synthesize(context, &text, NOTICE_TIMEOUT)).await;
+    let spoken =
+        context.stop.run_until_cancelled(synthesize(&service, &text, NOTICE_TIMEOUT)).await;
     let mut notices = service.prompts.notices.lock();
     let Some(notice) = notices.get_mut(&account).filter(|notice| notice.text == text) else {
         return;
@@ -163,14 +164,14 @@ async fn read_out_notice(service: Arc<Service>, account: String, text: String) {
 
 /// Makes `writes` keep the audio that a line uses.
 pub(crate) async fn claim(
-    context: &ServiceContext,
+    files: &Files,
     audio: &UsedAudio,
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
     let ids = Vec::from_iter(audio.keys().cloned());
     let missing =
         |id: &str| field_invalid(&audio[id], "names audio that does not exist; upload it again");
-    assets::claim::<PromptAudio>(context, &ids, writes, missing).await
+    assets::claim::<PromptAudio>(files, &ids, writes, missing).await
 }
 
 async fn convert(context: &ServiceContext, wav: &[u8]) -> Result<PromptWav, String> {
@@ -180,26 +181,27 @@ async fn convert(context: &ServiceContext, wav: &[u8]) -> Result<PromptWav, Stri
 
 pub(crate) async fn upload(
     context: &ServiceContext,
+    files: &Files,
     wav: &[u8],
 ) -> Result<v1::UploadPromptResponse, Refusal> {
     if wav.len() > UPLOAD_BYTES_MAX {
         return Err(message_too_large(wav.len(), UPLOAD_BYTES_MAX));
     }
     let converted = convert(context, wav).await.map_err(|problem| field_invalid("wav", problem))?;
-    let audio_id = assets::put::<PromptAudio>(context, converted.bytes.into()).await?;
+    let audio_id = assets::put::<PromptAudio>(files, converted.bytes.into()).await?;
     Ok(v1::UploadPromptResponse { audio_id, duration_ms: converted.duration_ms })
 }
 
 async fn synthesize(
-    context: &ServiceContext,
+    service: &Service,
     text: &str,
     wait: Duration,
 ) -> Result<v1::SynthesizePromptResponse, Refusal> {
-    let wav = context.links.models.get()?.speak(text, wait).await?;
-    let converted = convert(context, &wav).await.map_err(|problem| {
+    let wav = service.models.speak(text, wait).await?;
+    let converted = convert(&service.context, &wav).await.map_err(|problem| {
         refusal(ErrorReason::NodeUnreachable, format!("the speech model's audio {problem}"))
     })?;
-    let audio_id = assets::put::<PromptAudio>(context, converted.bytes.into()).await?;
+    let audio_id = assets::put::<PromptAudio>(&service.files, converted.bytes.into()).await?;
     Ok(v1::SynthesizePromptResponse { audio_id, duration_ms: converted.duration_ms })
 }
 
@@ -211,7 +213,7 @@ async fn download(service: &Service, file: &str) -> Result<Bytes, Refusal> {
         return Err(not_found(PromptAudio::KIND, id));
     }
     let _permit = service.prompts.downloads.acquire().await;
-    Ok(context.links.kept_files.get()?.get_asset(AssetKind::Sound, id).await?.1)
+    Ok(service.files.get_asset(AssetKind::Sound, id).await?.1)
 }
 
 /// Needs no credential: every caller can hear a prompt, and its ID cannot be guessed.

@@ -9,14 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use channels::{Envelope, MessageFile, Threads as _};
+use files::Files;
 use kit::{
-    Calls, DAY_MS, Entity as _, Envelope, Job, MINUTE_MS, MessageFile, Next, PersonalData,
-    Registry, RetryPolicy, ServiceContext, Stored, Transaction, caller_label, contended,
-    short_hash,
+    DAY_MS, Entity as _, Job, MINUTE_MS, Next, PersonalData, Registry, RetryPolicy, ServiceContext,
+    Stored, Transaction, contended, short_hash,
 };
 use ports::requests::errors::{internal, is_transient};
 use proto_api::v1::{Attachment, OpenRequest, Refusal};
 use records::Record;
+use self_service::Models;
+use tickets::{Calls, Tickets, caller_label};
 
 use crate::asterisk::ari::{Ari, RecordingState};
 use crate::asterisk::servers;
@@ -113,16 +116,22 @@ impl RecordingSource for Service {
     }
 }
 
-/// Adds the timer, and gives the other services access to calls.
+/// Adds the job, and gives the other services access to calls.
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
-    registry.jobs.push(Arc::new(Recorder::new(&service.context, service.clone())));
+    let Service { context, files, tickets, models, .. } = &**service;
+    let recorder =
+        Recorder::new(context, service.clone(), files.clone(), tickets.clone(), models.clone());
+    registry.jobs.push(Arc::new(recorder));
 }
 
 /// The job of [`Recording`].
 pub(crate) struct Recorder {
     context: ServiceContext,
     source: Arc<dyn RecordingSource>,
-    /// The provider of the links, which do not keep it alive.
+    files: Arc<Files>,
+    tickets: Arc<Tickets>,
+    models: Arc<Models>,
+    /// Tickets and erasures have only weak references to it.
     _calls: Arc<CallRecords>,
 }
 
@@ -177,13 +186,19 @@ impl Job for Recorder {
 }
 
 impl Recorder {
-    /// Creates the timer, and provides the links to calls.
-    pub(crate) fn new(context: &ServiceContext, source: Arc<dyn RecordingSource>) -> Self {
+    /// Creates the job, and lets tickets and erasures read the calls.
+    pub(crate) fn new(
+        context: &ServiceContext,
+        source: Arc<dyn RecordingSource>,
+        files: Arc<Files>,
+        tickets: Arc<Tickets>,
+        models: Arc<Models>,
+    ) -> Self {
         let calls = Arc::new(CallRecords(context.clone()));
-        context.links.calls.set(&(calls.clone() as Arc<dyn Calls>));
+        tickets.calls.set(&(calls.clone() as Arc<dyn Calls>));
         let personal_data: Arc<dyn PersonalData> = calls.clone();
-        context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
-        Self { context: context.clone(), source, _calls: calls }
+        context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
+        Self { context: context.clone(), source, files, tickets, models, _calls: calls }
     }
 
     /// Returns a recording's call, unless its customer was erased.
@@ -255,9 +270,8 @@ impl Recorder {
         } else {
             ("call-recording.wav", "Call recording")
         };
-        let links = &self.context.links;
         let owner = call.identity();
-        let file = links.files.get()?.put_recording(&owner, name, wav).await?;
+        let file = self.files.put_recording(&owner, name, wav).await?;
         // An erasure that began during the upload may have missed the file.
         let is_used = if self.call_of(cell, recording).await?.is_none() {
             false
@@ -268,7 +282,7 @@ impl Recorder {
             self.note(recording, "audio", text, Some(&file)).await?
         };
         if !is_used {
-            return links.kept_files.get()?.release(&owner, &file.id, "").await;
+            return self.files.release(&owner, &file.id, "").await;
         }
         recording.attachment_id = file.id;
         Ok(())
@@ -341,7 +355,7 @@ impl Recorder {
         if recording.conversation_id.is_empty() {
             return Ok(false);
         }
-        let tickets = self.context.links.tickets.get()?;
+        let tickets = &self.tickets;
         let Some(thread) = tickets.thread_of_conversation(&recording.conversation_id).await? else {
             return Ok(false);
         };
@@ -357,12 +371,11 @@ impl Recorder {
 
     /// Adds the transcript of the stored audio as a note, if an endpoint may receive it.
     async fn transcribe(&self, recording: &Recording, call: &Call) -> Result<(), Refusal> {
-        let links = &self.context.links;
-        let models = links.models.get()?;
+        let models = &self.models;
         if !models.can_transcribe(&call.account) {
             return Ok(());
         }
-        let (_, wav) = links.files.get()?.get(&call.identity(), &recording.attachment_id).await?;
+        let (_, wav) = self.files.get(&call.identity(), &recording.attachment_id).await?;
         let files = self.context.env.compute.run(move || audio::split(&wav)).await;
         let files = files.map_err(|error| internal(error.to_string()))?;
         let mut speakers = Vec::new();

@@ -1,20 +1,21 @@
-//! Tests of recordings and voicemails, with fakes of Asterisk and of the other services.
+//! Tests of recordings and voicemails, with fakes of Asterisk, the engine and a model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use axum::http::StatusCode;
 use bytes::Bytes;
-use kit::testing::MemoryTickets;
-use kit::{
-    Address, AnyJob as _, ChatReply, ChatRequest, DataSubject, Embeddings, Entity as _, Files,
-    Models, PersonalData as _, SpokenSegment, TicketSummary, Transaction, Transcription,
-};
+use kit::testing::FixedStaff;
+use kit::{AnyJob as _, DataSubject, Entity as _, PersonalData as _, Transaction};
 use parking_lot::Mutex;
-use ports::requests::errors::{not_found, quorum_lost};
+use ports::requests::errors::quorum_lost;
 use ports::requests::methods::Handlers;
-use proto_api::v1::{Attachment, OpenRequest, OpenResponse, Refusal};
-use service_testkit::{TestNode, deref_to_node, provide};
+use proto_api::v1::{OpenRequest, OpenResponse, Refusal, SupervisorServiceGetTranscriptRequest};
+use self_service::assist::testing::{ModelServer, Task};
+use serde_json::json;
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
+use tickets::TicketSummary;
+use tickets::testing::Neighbors;
 
 use crate::audio;
 use crate::audio::recordings::{Recorder, RecordingSource};
@@ -22,13 +23,13 @@ use crate::notes::CallRecords;
 use crate::stored::{Call, Recording, Stage};
 
 const CONVERSATION: &str = "c1-1";
+const TICKET: &str = "T1-1";
 
 #[derive(Default)]
 struct State {
     on_asterisk: BTreeMap<String, Bytes>,
     is_asterisk_down: bool,
     is_model_down: bool,
-    stored: Option<Bytes>,
     opened: Vec<OpenRequest>,
 }
 
@@ -49,72 +50,26 @@ impl RecordingSource for World {
     }
 }
 
-#[async_trait::async_trait]
-impl Files for World {
-    fn size_bytes_max(&self) -> u64 {
-        0
-    }
-
-    async fn put(&self, _: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
-        self.0.lock().stored = Some(bytes);
-        Ok(Attachment { id: name.to_owned(), ..Attachment::default() })
-    }
-
-    async fn put_mail(&self, _: &Address, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
-        Err(not_found("file", name))
-    }
-
-    async fn get(&self, _: &Address, _: &str) -> Result<(Attachment, Bytes), Refusal> {
-        Ok((Attachment::default(), self.0.lock().stored.clone().unwrap()))
-    }
-
-    fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
-        Ok(id.to_owned())
-    }
-}
-
-/// Hears a file's first sample, after as many milliseconds.
-#[async_trait::async_trait]
-impl Models for World {
-    async fn chat(&self, _: &ChatRequest) -> Result<ChatReply, Refusal> {
-        Err(quorum_lost())
-    }
-
-    fn embedding_model(&self, _: Option<&str>) -> Option<String> {
-        None
-    }
-
-    async fn embed(
-        &self,
-        _: Option<&str>,
-        _: &[String],
-        _: Duration,
-    ) -> Result<Embeddings, Refusal> {
-        Err(quorum_lost())
-    }
-
-    fn can_transcribe(&self, _: &str) -> bool {
-        true
-    }
-
-    async fn transcribe(
-        &self,
-        _: &str,
-        wav: Bytes,
-        _: &str,
-        _: Duration,
-    ) -> Result<Transcription, Refusal> {
+impl World {
+    /// Hears the first sample of a form's file, after as many milliseconds.
+    fn transcribe(&self, form: &[u8]) -> Result<String, StatusCode> {
         if self.0.lock().is_model_down {
-            return Err(quorum_lost());
+            return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
-        let level = audio::decode(&wav)[0][0].unsigned_abs();
-        let segment = SpokenSegment { start_ms: level.into(), text: level.to_string() };
-        Ok(Transcription { text: level.to_string(), segments: vec![segment] })
+        let start = form.windows(4).position(|bytes| bytes == b"RIFF").unwrap();
+        let level = audio::decode(&form[start..])[0][0].unsigned_abs();
+        // Half a millisecond keeps the time from being rounded down.
+        let segment =
+            json!({"start": (f64::from(level) + 0.5) / 1_000.0, "text": level.to_string()});
+        Ok(json!({"text": level.to_string(), "segments": [segment]}).to_string())
     }
 }
 
-fn declare_engine(handlers: &mut Handlers<Arc<World>>) {
-    handlers.add::<OpenRequest>(|world, request, _| {
+fn declare_engine(handlers: &mut Handlers<(Arc<World>, Neighbors)>) {
+    handlers.add::<SupervisorServiceGetTranscriptRequest>(|(_, lower), request, _| {
+        Box::pin(std::future::ready(lower.transcript(&request.conversation_id)))
+    });
+    handlers.add::<OpenRequest>(|(world, _), request, _| {
         world.0.lock().opened.push(request.clone());
         let conversation_id = CONVERSATION.to_owned();
         Box::pin(std::future::ready(Ok(OpenResponse { conversation_id, ..Default::default() })))
@@ -124,7 +79,8 @@ fn declare_engine(handlers: &mut Handlers<Arc<World>>) {
 struct Fixture {
     node: TestNode,
     world: Arc<World>,
-    tickets: Arc<MemoryTickets>,
+    lower: Neighbors,
+    model: ModelServer,
     recorder: Recorder,
     call: Call,
 }
@@ -134,14 +90,8 @@ deref_to_node!(Fixture);
 impl Fixture {
     /// Stores a call that has ended, with two seconds at each level. One level is a voicemail.
     async fn start(levels: &[i16]) -> Self {
-        let mut node = TestNode::default();
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         let world = Arc::new(World::default());
-        let tickets = Arc::new(MemoryTickets::default());
-        let conversation_ids = vec![CONVERSATION.to_owned()];
-        let ticket = TicketSummary { conversation_ids, ..TicketSummary::default() };
-        tickets.0.lock().tickets.insert("T1-1".to_owned(), ticket);
-        provide!(node, tickets, [tickets]);
-        provide!(node, world, [files, models]);
         for (name, level) in ["in", "out"].into_iter().zip(levels) {
             let wav = audio::encode(&[vec![*level; 16_000]]).unwrap();
             world.0.lock().on_asterisk.insert(name.to_owned(), wav.into());
@@ -149,7 +99,7 @@ impl Fixture {
         let is_voicemail = levels.len() == 1;
         let call = Call {
             id: "c1-call".to_owned(),
-            account: "line".to_owned(),
+            account: "phone-us".to_owned(),
             customer: "+442079460123".to_owned(),
             stage: Stage::Ended.into(),
             target: "sales".to_owned(),
@@ -167,9 +117,26 @@ impl Fixture {
             ..Recording::default()
         });
         node.context.store.commit(1, writes).await.unwrap();
-        node.serve_engine(&[declare_engine], world.clone());
-        let recorder = Recorder::new(&node.context, world.clone());
-        Self { node, world, tickets, recorder, call }
+
+        let staff = Arc::new(FixedStaff(&[]));
+        let lower = Neighbors::start(&node.context, &mut node.registry, &node.memory, staff);
+        let conversation_ids = vec![CONVERSATION.to_owned()];
+        let ticket =
+            TicketSummary { customer: call.identity(), conversation_ids, ..Default::default() };
+        lower.add_ticket(TICKET, &ticket);
+        node.serve_engine(&[declare_engine], (world.clone(), lower.clone()));
+
+        let hearing = world.clone();
+        let transcribe = move |form: Bytes| std::future::ready(hearing.transcribe(&form));
+        let router =
+            axum::Router::new().route("/audio/transcriptions", axum::routing::post(transcribe));
+        let model = ModelServer::start(&node.context.env, router).await.unwrap();
+        model.connect(&node.memory, Task::Transcription);
+
+        let models = self_service::assist::testing::models(&node.context);
+        let (files, tickets) = (lower.files.clone(), lower.tickets.clone());
+        let recorder = Recorder::new(&node.context, world.clone(), files, tickets, models);
+        Self { node, world, lower, model, recorder, call }
     }
 
     /// Fires the timer up to ten times, and returns true if the recording is done.
@@ -186,7 +153,7 @@ impl Fixture {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.tickets.0.lock().comments.clone()
+        self.lower.notes(TICKET)
     }
 }
 
@@ -198,6 +165,7 @@ async fn recording_is_kept_while_its_transcription_fails() {
     assert_eq!(fixture.notes(), ["Call recording"]);
     assert!(fixture.world.0.lock().on_asterisk.is_empty());
     fixture.world.0.lock().is_model_down = false;
+    fixture.model.connect(&fixture.memory, Task::Transcription);
     assert!(fixture.run().await);
     let transcript = "Automatic transcript\n\n[0:01] Agent: 1000\n\n[0:02] Customer: 2000";
     assert_eq!(fixture.notes(), ["Call recording", transcript]);
@@ -239,5 +207,6 @@ async fn erasure_deletes_the_call_and_the_audio_on_asterisk() {
     assert!(calls.export(&subject).await.unwrap().is_empty());
     assert!(fixture.run().await);
     let state = fixture.world.0.lock();
-    assert!(state.on_asterisk.is_empty() && state.stored.is_none() && state.opened.is_empty());
+    assert!(state.on_asterisk.is_empty() && state.opened.is_empty());
+    assert!(files::testing::stored(&fixture.memory).is_empty());
 }

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use contact::Incidents;
 use kit::ServiceContext;
 use kit::block_list::Blocked;
 use rsipstack::sip::Method;
@@ -27,6 +28,7 @@ const ANSWERS_MAX: usize = 32_768;
 /// The hotlines of the local replica, the state of their PBXs, and the recent answers.
 pub(crate) struct Redirector {
     context: ServiceContext,
+    incidents: Arc<Incidents>,
     /// The revision of the control group's records that `plans` reflects.
     revision: u64,
     config: Option<Arc<RoutingConfig>>,
@@ -40,9 +42,10 @@ pub(crate) struct Redirector {
 }
 
 impl Redirector {
-    pub(crate) fn new(context: ServiceContext) -> Self {
+    pub(crate) fn new(context: ServiceContext, incidents: Arc<Incidents>) -> Self {
         Self {
             context,
+            incidents,
             revision: 0,
             config: None,
             plans: Vec::new(),
@@ -142,7 +145,7 @@ impl Redirector {
         if self.context.is_blocked(Blocked::Phone(&request.caller)) {
             return Answer::Decline;
         }
-        if let Some(uri) = announcement_uri(&self.context, &plan.account) {
+        if let Some(uri) = announcement_uri(&self.incidents, &plan.account) {
             return Answer::Redirect(vec![uri.into()]);
         }
         let now_ms = self.context.now_ms();
@@ -191,7 +194,6 @@ fn is_responding(health: &BTreeMap<Arc<str>, Health>, target: &Target) -> bool {
 }
 
 /// Returns the announcement that an incident redirects this account's calls to.
-pub(crate) fn announcement_uri(context: &ServiceContext, account: &str) -> Option<String> {
-    let uri = context.links.incidents.get().ok()?.announcement_uri(account);
-    uri.filter(|uri| sip::is_safe_uri(uri))
+pub(crate) fn announcement_uri(incidents: &Incidents, account: &str) -> Option<String> {
+    incidents.announcement_uri(account).filter(|uri| sip::is_safe_uri(uri))
 }

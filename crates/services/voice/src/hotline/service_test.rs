@@ -3,13 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use contact::incidents::v1 as incidents;
 use kit::block_list::{BLOCK_KIND, Blocked};
-use kit::testing::reachable_node;
-use kit::{CONTROL_GROUP, ClusterNode, Incidents, Transaction};
-use parking_lot::Mutex;
+use kit::testing::{FixedStaff, reachable_node};
+use kit::{CONTROL_GROUP, ClusterNode, Transaction};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal};
-use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
+use tickets::testing::Neighbors;
 
 use crate::hotline::{Hotlines, settings, v1};
 
@@ -17,26 +18,9 @@ const CARRIER: &str = "192.0.2.7:5070";
 const FRA: &str = "sip:fra@10.0.0.1";
 const SHA: &str = "sip:sha@10.0.0.2:5062";
 
-/// The surroundings of the service, which a test can change.
-#[derive(Default)]
-struct World {
-    announcement: Mutex<Option<String>>,
-}
-
-impl Incidents for World {
-    fn offers_callback(&self, _: &str, _: &str) -> bool {
-        false
-    }
-
-    fn announcement_uri(&self, _: &str) -> Option<String> {
-        self.announcement.lock().clone()
-    }
-}
-
 struct Fixture {
     node: TestNode,
     service: Hotlines,
-    world: Arc<World>,
 }
 
 deref_to_node!(Fixture);
@@ -72,17 +56,37 @@ fn request(method: &str, call: u32) -> String {
 impl Fixture {
     async fn new() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
-        let world = Arc::<World>::default();
-        provide!(node, world, [incidents]);
-        let service = Hotlines::new(&node.context, "10.0.0.9:5060".parse().ok());
+        let staff = Arc::new(FixedStaff(&[]));
+        let lower =
+            Neighbors::start(&node.context, &mut node.registry, &node.memory, staff.clone());
+        let contact = contact::testing::start(&node.context, &mut node.registry, &lower, staff);
+        let service = Hotlines::new(&node.context, contact.incidents, "10.0.0.9:5060".parse().ok());
         node.serve(&[settings::declare], service.clone());
-        let fixture = Self { node, service, world };
+        let fixture = Self { node, service };
         fixture.call(&set_request("web-de")).await.unwrap();
         fixture
     }
 
     async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
         self.node.call(request.clone()).await
+    }
+
+    /// Opens an incident that redirects all calls, and waits until the service knows it.
+    async fn announce(&self, uri: &str) {
+        let notice = incidents::Notice {
+            texts: [("en".to_owned(), "Outage".to_owned())].into(),
+            announcement_uri: uri.to_owned(),
+            ..Default::default()
+        };
+        let details = Some(incidents::IncidentDetails {
+            title: "Outage".to_owned(),
+            kind: incidents::IncidentKind::TechnicalFault.into(),
+            severity: incidents::Severity::Major.into(),
+            notice: Some(notice),
+            ..Default::default()
+        });
+        self.call(&incidents::OpenIncidentRequest { details, ..Default::default() }).await.unwrap();
+        self.pass(0).await;
     }
 
     fn send(&self, datagram: impl AsRef<[u8]>, source: &str) -> Option<(SocketAddr, String)> {
@@ -204,7 +208,7 @@ async fn pbx_leaves_after_three_failed_probes_and_returns_after_two_answers() {
     assert_eq!(fixture.dial(4).len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn closed_and_drained_sites_get_no_calls_and_an_announcement_gets_all() {
     let fixture = Fixture::new().await;
     fixture.edit_routing(|config| {
@@ -217,7 +221,7 @@ async fn closed_and_drained_sites_get_no_calls_and_an_announcement_gets_all() {
     fixture.cluster.nodes.lock().push(drained);
     let refused = fixture.answer(&request("INVITE", 2));
     assert!(refused.starts_with("SIP/2.0 503 ") && refused.contains("Retry-After: 5\r\n"));
-    *fixture.world.announcement.lock() = Some("sip:outage@media.example".to_owned());
+    fixture.announce("sip:outage@media.example").await;
     assert_eq!(fixture.dial(3), ["sip:outage@media.example"]);
 }
 

@@ -72,7 +72,7 @@ async fn list(service: &Hotlines, call: &ForwardCall) -> Result<v1::ListHotlines
             target.responding &= service.address.is_some();
         }
         hotlines.push(v1::Hotline {
-            announcement_uri: announcement_uri(&service.context, &account).unwrap_or_default(),
+            announcement_uri: announcement_uri(&service.incidents, &account).unwrap_or_default(),
             account,
             settings: Some(settings),
             targets,
