@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `score` | The pure rules: points, weights, ranks and the CSV export. |
 //! | `scorecards`, `settings` | Collects a month's figures from other services, and stores the goals. |
-//! | `training` | Assignments, and the `Coaching` link. |
+//! | `training` | Assignments, also those that reviews make and schedules place. |
 //! | `titles` | The titles that data residency keeps in a cell. |
 //! | `personal_data` | The export, erasure and redaction of titles. |
 //! | `plans` | Onboarding, limits and earned skills, in the records that routing obeys. |
@@ -26,13 +26,19 @@ mod training;
 use std::sync::Arc;
 
 use kit::{
-    CONTROL_GROUP, Coaching, Entity, Order, PersonalData, Registry, Scan, ServiceContext,
-    agent_profile, is_unlimited, manages_agent,
+    CONTROL_GROUP, Entity, Order, PersonalData, Registry, Scan, ServiceContext, agent_profile,
+    is_unlimited, manages_agent,
 };
 use ports::requests::errors::{not_found, permission_denied};
 use ports::requests::validate;
 use proto_api::v1::{Principal, Refusal, Role};
+use reports::Reporting;
 use types::routing_config::{AgentProfile, RoutingConfig};
+
+use crate::Deps;
+use crate::schedules::Workforce;
+
+pub(crate) use training::{TrainingTask, open_training};
 
 kit::include_messages!("antiphon.coaching");
 
@@ -40,28 +46,37 @@ kit::include_messages!("antiphon.coaching");
 const LOOKUPS_MAX: usize = 64;
 
 /// The service's state on one node.
-struct Service {
+pub(crate) struct Service {
     context: ServiceContext,
+    reporting: Arc<Reporting>,
+    schedules: Arc<Workforce>,
     figures: scorecards::Cache,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [history]);
-    let service =
-        Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
-    let link: Arc<dyn Coaching> = service.clone();
-    context.links.coaching.set(&link);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+    schedules: Arc<Workforce>,
+) -> Arc<Service> {
+    let service = Arc::new(Service {
+        context: context.clone(),
+        reporting: deps.reporting.clone(),
+        schedules,
+        figures: scorecards::Cache::default(),
+    });
     context.follows_reports::<v1::TrainingAssignment>(|_| training::FORMER_DAYS, |_, _| {});
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
+    context.extensions.personal_data.lock().push(Arc::downgrade(&personal_data));
     let mover = service.clone();
     context.move_text_with("move the titles of training", move || {
         let service = mover.clone();
         async move { service.move_titles().await }
     });
     let handlers = [scorecards::declare, settings::declare, training::declare, plans::declare];
-    registry.serve(&v1::SCHEMA, &handlers, service);
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
 }
 
 impl Service {

@@ -7,8 +7,9 @@
 //! | `backtest` | Past accuracy, and the prediction intervals that follow from it. |
 //! | `outlook` | One queue's forecast with campaigns, overrides, the re-forecast and staffing. |
 //! | `workload` | Live and deferred work together, and the backlog. |
+//! | `need` | The staffing that schedules are planned from. |
 //! | `settings` | Validation, and the staffing defaults. |
-//! | `service` | The RPCs and the `Forecasts` link. Only this module performs I/O. |
+//! | `service` | The RPCs and the requirements for schedules. Only this module performs I/O. |
 //!
 //! Forecasts are not stored. Every node computes them from the history and the settings.
 
@@ -21,6 +22,7 @@ mod intervals;
 mod model;
 #[cfg(test)]
 mod model_test;
+mod need;
 mod outlook;
 mod series;
 mod service;
@@ -30,8 +32,9 @@ mod settings;
 mod workload;
 
 pub use backtest::evaluate;
+pub(crate) use need::{DeferredWork, IntervalNeed, QueueNeed};
 pub use outlook::DEFAULT_HANDLE_S;
-pub use service::register;
+pub(crate) use service::{Forecaster, register};
 pub use settings::staffing_model;
 
 kit::include_messages!("antiphon.forecasting", stored);

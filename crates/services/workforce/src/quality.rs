@@ -29,7 +29,12 @@ mod settings;
 
 use std::sync::Arc;
 
-use kit::{PersonalData, Quality, Registry, ServiceContext, StaffDirectory};
+use kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
+use tickets::Tickets;
+
+use crate::{Deps, coaching};
+
+pub(crate) use listing::agent_scores;
 
 kit::include_messages!("antiphon.quality", stored);
 
@@ -37,19 +42,27 @@ kit::include_messages!("antiphon.quality", stored);
 struct Reviews {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    tickets: Arc<Tickets>,
+    coaching: Arc<coaching::Service>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [coaching, tickets]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+    coaching: Arc<coaching::Service>,
+) {
     retention::register(context);
-    let links = &context.links;
-    let context = context.clone();
-    let service = Arc::new(Reviews { context, staff });
-    links.quality.set(&(service.clone() as Arc<dyn Quality>));
+    let service = Arc::new(Reviews {
+        context: context.clone(),
+        staff: deps.staff.clone(),
+        tickets: deps.tickets.clone(),
+        coaching,
+    });
     let personal_data: Arc<dyn PersonalData> = service.clone();
-    (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
-    links.export_tables.lock().push(export_table::TABLE);
+    (context.extensions.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    context.extensions.export_tables.lock().push(export_table::TABLE);
     registry.workers.push(service.clone());
     registry.serve(&v1::SCHEMA, &[handlers::declare, listing::declare, settings::declare], service);
 }

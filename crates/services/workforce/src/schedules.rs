@@ -23,7 +23,7 @@ mod published;
 mod retention;
 mod review;
 #[cfg(test)]
-mod service_test;
+pub(crate) mod service_test;
 mod settings;
 mod setup;
 mod training_titles;
@@ -31,18 +31,31 @@ mod training_titles;
 use std::sync::Arc;
 
 use kit::{Registry, ServiceContext, StaffDirectory};
+use reports::Reporting;
+
+use crate::Deps;
+use crate::forecasting::Forecaster;
+
+pub(crate) use training_titles::TrainingTitles;
 
 kit::include_messages!("antiphon.workforce", stored);
 
 /// The service's state on one node.
-struct Workforce {
+#[derive(Clone)]
+pub(crate) struct Workforce {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    reporting: Arc<Reporting>,
+    forecaster: Arc<Forecaster>,
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    kit::use_links!(registry, context.links, [coaching, forecasts, history]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+    forecaster: Arc<Forecaster>,
+) -> Arc<Workforce> {
     context.names_sites::<stored::SettingsRecord>(
         |record, rename| {
             let templates = record.settings.iter_mut().flat_map(|settings| &mut settings.templates);
@@ -54,13 +67,16 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
             Some(format!("the shift template {name} lists the site: change or delete it"))
         },
     );
-    serve(&Arc::new(Workforce { context: context.clone(), staff }), registry);
-}
 
-fn serve(service: &Arc<Workforce>, registry: &mut Registry) {
-    retention::register(&service.context);
-    intraday::register(service, registry);
-    generate::register(service, registry);
+    let service = Arc::new(Workforce {
+        context: context.clone(),
+        staff: deps.staff.clone(),
+        reporting: deps.reporting.clone(),
+        forecaster,
+    });
+    retention::register(context);
+    intraday::register(&service, registry);
+    generate::register(&service, registry);
     let handlers = [
         drafts::declare,
         generate::declare,
@@ -73,4 +89,5 @@ fn serve(service: &Arc<Workforce>, registry: &mut Registry) {
         settings::declare,
     ];
     registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
 }

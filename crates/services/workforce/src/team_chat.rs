@@ -27,7 +27,11 @@ struct TeamChat {
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+) {
     let chat = TeamChat { context: context.clone(), staff };
     registry.jobs.push(Arc::new(model::PreviewEraser));
     registry.serve(&v1::SCHEMA, &[handlers::declare], chat);

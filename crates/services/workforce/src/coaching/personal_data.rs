@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use kit::{
     CONTROL_GROUP, DataSubject, Entity as _, Order, PersonalData, Redaction, ResidentText, Scan,
-    Stored, TrainingTitles, Transaction, contended,
+    Stored, Transaction, contended,
 };
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::coaching::training::conversation_key;
 use crate::coaching::v1::TrainingAssignment;
 use crate::coaching::{LOOKUPS_MAX, Service};
+use crate::schedules::TrainingTitles;
 
 impl Service {
     async fn training_from(
@@ -50,10 +51,8 @@ impl Service {
         }
 
         // The schedules come first, because only the earlier title finds their copies.
-        if let Some(schedules) = self.context.links.training_copies.get()? {
-            let copy = (earlier.agent.clone(), earlier.title.clone());
-            schedules.retitle_training(&TrainingTitles::from([(copy, title.clone())])).await?;
-        }
+        let copy = (earlier.agent.clone(), earlier.title.clone());
+        self.schedules.retitle_training(&TrainingTitles::from([(copy, title.clone())])).await?;
         let mut writes = Transaction::default();
         writes.update(read, &TrainingAssignment { title, ..earlier.clone() }).use_reserve();
         self.context.store.commit(CONTROL_GROUP, writes).await?.map(drop).ok_or_else(contended)

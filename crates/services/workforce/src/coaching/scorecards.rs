@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use jiff::civil::Date;
 use jiff::{Timestamp, ToSpan as _};
-use kit::{Dimension, HistoryRows, MeasureQuery, MeasureRow, agent_profile, principal};
+use kit::{agent_profile, principal};
 use ports::requests::errors::{field_invalid, internal};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
+use reports::{Dimension, MeasureQuery, MeasureRow};
 use types::routing_config::RoutingConfig;
 
 use crate::coaching::settings::SETTINGS_ID;
@@ -110,34 +111,21 @@ fn build(
 /// Returns a month's recent figures, or reads them.
 async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refusal> {
     let mut cache = service.figures.lock().await;
-    let links = &service.context.links;
     let now_ms = service.context.now_ms();
     cache.retain(|cached| now_ms.abs_diff(cached.read_wall_ms) < CACHE_MS);
     if let Some(found) = cache.iter().find(|cached| cached.start_wall_ms == wall_ms.start) {
         return Ok(found.clone());
     }
-    let history = links.history.get()?;
-    let quality = links.quality.get()?;
-    let schedules = links.schedules.get()?;
     let query = MeasureQuery {
         wall_ms: wall_ms.clone(),
         group_by: vec![Dimension::Agent],
         ..MeasureQuery::default()
     };
-    let reviews = async {
-        match &quality {
-            Some(hook) => hook.agent_scores(wall_ms.clone()).await,
-            None => Ok(HistoryRows::default()),
-        }
-    };
-    let adherence = async {
-        match &schedules {
-            Some(hook) => hook.adherence(wall_ms.clone()).await,
-            None => Ok(Vec::new()),
-        }
-    };
-    let (totals, reviews, adherence) =
-        futures::try_join!(history.measures(&query), reviews, adherence)?;
+    let (totals, reviews, adherence) = futures::try_join!(
+        service.reporting.measures(&query),
+        crate::quality::agent_scores(&service.context, wall_ms.clone()),
+        service.schedules.adherence(wall_ms.clone()),
+    )?;
     let missing = totals.missing_sites.into_iter();
     let figures = Figures {
         start_wall_ms: wall_ms.start,
@@ -152,6 +140,24 @@ async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refu
     }
     cache.push(figures.clone());
     Ok(figures)
+}
+
+/// Tests that need exact figures put them in place of a reading of the month that starts then.
+#[cfg(test)]
+pub(crate) async fn assume(
+    service: &Service,
+    start_wall_ms: u64,
+    totals: Vec<MeasureRow>,
+    shares: [BTreeMap<String, f64>; 2],
+) {
+    *service.figures.lock().await = vec![Figures {
+        start_wall_ms,
+        read_wall_ms: service.context.now_ms(),
+        totals,
+        shares,
+        missing_sites: BTreeSet::new(),
+        has_sample: false,
+    }];
 }
 
 async fn get(

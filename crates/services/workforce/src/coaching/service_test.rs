@@ -1,25 +1,24 @@
-//! Tests of `CoachingService`, with fake history, reviews and schedules.
+//! Tests of `CoachingService`.
 
-use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit::agent_plans::AgentDevelopment;
 use kit::testing::{FixedStaff, set_retention};
-use kit::{
-    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Retention, Schedules, Settings as _,
-    TrainingCopies, TrainingTask, TrainingTitles,
-};
+use kit::{DAY_MS, Retention, Settings as _};
 use ports::requests::access::visibility::may_qualify;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{
-    MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing, provide,
-};
+use proto_api::v1::{ErrorReason, Principal, Role};
+use reports::MeasureRow;
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing};
 use types::routing_config::{AgentProfile, Level};
 use types::version::{FIRST_VERSION, VERSION_11};
 
 use crate::coaching::v1::{self, TrainingState};
+use crate::coaching::{Service, TrainingTask, open_training, scorecards};
+use crate::fixture_test;
+use crate::schedules::service_test::{place_training, placed_training};
 
 const LI: &str = "li-wei";
 const ANNA: &str = "anna-becker";
@@ -30,45 +29,16 @@ const STAFF: FixedStaff = FixedStaff(&[
     (ANNA, Role::Agent),
 ]);
 
-type Rows<T> = Result<HistoryRows<T>, Refusal>;
-
-#[derive(Default)]
-struct World {
-    retitled: Mutex<TrainingTitles>,
-}
-
-fn measures(agent: &str, values: &[(&str, f64)]) -> (Vec<Dimension>, MeasureRow) {
+fn measures(agent: &str, values: &[(&str, f64)]) -> MeasureRow {
     let values = values.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect();
-    let row = MeasureRow { names: vec![agent.to_owned()], values, ..MeasureRow::default() };
-    (vec![Dimension::Agent], row)
-}
-
-#[async_trait::async_trait]
-impl Quality for World {
-    async fn agent_scores(&self, _: Range<u64>) -> Rows<(String, f64)> {
-        Ok(HistoryRows { rows: vec![(ANNA.to_owned(), 0.85)], ..HistoryRows::default() })
-    }
-}
-
-#[async_trait::async_trait]
-impl Schedules for World {
-    async fn adherence(&self, _: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
-        Ok(vec![(LI.to_owned(), 0.9)])
-    }
-}
-
-#[async_trait::async_trait]
-impl TrainingCopies for World {
-    async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
-        self.retitled.lock().unwrap().extend(titles.clone());
-        Ok(())
-    }
+    MeasureRow { names: vec![agent.to_owned()], values, ..MeasureRow::default() }
 }
 
 struct Fixture {
     node: TestNode,
-    history: Arc<MemoryHistory>,
-    world: Arc<World>,
+    service: Arc<Service>,
+    /// The measures that [`Self::scorecards`] assumes.
+    totals: Vec<MeasureRow>,
 }
 
 deref_to_node!(Fixture);
@@ -81,16 +51,27 @@ impl Fixture {
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.clock.advance_ms(DAY_MS);
-        let history = Arc::<MemoryHistory>::default();
-        for (agent, csat) in [(LI, 0.85), (ANNA, 0.68)] {
-            history.rows.lock().push(measures(agent, &[("handled", 30.0), ("csat", csat)]));
-        }
-        history.missing_sites.lock().push("iad".to_owned());
-        provide!(node, history, [history]);
-        let world = Arc::<World>::default();
-        provide!(node, world, [quality, schedules, training_copies]);
-        crate::coaching::register(&node.context, &mut node.registry);
-        Self { node, history, world }
+        let deps = fixture_test::deps(&mut node, STAFF);
+        let schedules = fixture_test::schedules(&mut node, &deps);
+        let service =
+            crate::coaching::register(&node.context, &mut node.registry, &deps, schedules);
+
+        let row = |(agent, csat)| measures(agent, &[("handled", 30.0), ("csat", csat)]);
+        Self { node, service, totals: [(LI, 0.85), (ANNA, 0.68)].map(row).into() }
+    }
+
+    /// Asks for the scorecards of a month in which Anna has a quality of 85%, and Li an adherence of 90%.
+    async fn scorecards(
+        &self,
+        caller: Principal,
+        request: v1::GetScorecardsRequest,
+    ) -> Result<v1::GetScorecardsResponse, ErrorReason> {
+        let zone = v1::CoachingSettings::defaults().time_zone;
+        let (_, month) = scorecards::month(&request.month, &zone, self.context.now_ms()).unwrap();
+        let shares = [(ANNA, 0.85), (LI, 0.9)];
+        let shares = shares.map(|(agent, share)| BTreeMap::from([(agent.to_owned(), share)]));
+        scorecards::assume(&self.service, month.start, self.totals.clone(), shares).await;
+        self.try_as(caller, request).await
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, ErrorReason> {
@@ -124,14 +105,13 @@ fn training(skill: &str, level: u32) -> v1::AssignTrainingRequest {
 async fn agent_sees_the_board_but_only_their_own_figures() {
     let fixture = Fixture::start();
     let request = || v1::GetScorecardsRequest { csv: true, ..Default::default() };
-    let seen = fixture.call(ANNA, request()).await.unwrap();
+    let seen = fixture.scorecards(STAFF.principal(ANNA), request()).await.unwrap();
     let cards =
         Vec::from_iter(seen.scorecards.iter().map(|card| (&*card.agent, card.rank, card.score)));
     assert_eq!(cards, [(ANNA, 2, Some(90.0))]);
     assert_eq!(Vec::from_iter(seen.board.iter().map(|entry| &entry.agent)), [LI, ANNA]);
     assert!(!seen.csv.contains(LI));
-    assert_eq!(seen.missing_sites, ["iad"]);
-    let seen = fixture.try_as(supervisor_of("sha"), request()).await.unwrap();
+    let seen = fixture.scorecards(supervisor_of("sha"), request()).await.unwrap();
     assert_eq!(Vec::from_iter(seen.scorecards.iter().map(|card| &card.agent)), [LI]);
     let plans = fixture.call(ANNA, v1::ListDevelopmentPlansRequest {}).await;
     assert_eq!(plans.unwrap().plans.len(), 1);
@@ -139,15 +119,17 @@ async fn agent_sees_the_board_but_only_their_own_figures() {
 
 #[tokio::test]
 async fn each_agent_of_a_transfer_has_the_figures_of_their_own_segment() {
-    let fixture = Fixture::start();
-    let rows = vec![
+    let mut fixture = Fixture::start();
+    fixture.totals = vec![
         measures("", &[("handled", 0.0), ("csat", 1.0)]),
         measures(ANNA, &[("handled", 1.0), ("aht", 10.0), ("reply_time", 2.0), ("csat", 0.0)]),
         measures(LI, &[("handled", 1.0), ("aht", 1.0)]),
         measures("idle", &[("handled", 0.0), ("occupancy", 0.0)]),
     ];
-    *fixture.history.rows.lock() = rows;
-    let seen = fixture.call("root", v1::GetScorecardsRequest::default()).await.unwrap();
+    let seen = fixture
+        .scorecards(STAFF.principal("root"), v1::GetScorecardsRequest::default())
+        .await
+        .unwrap();
     let figures = |agent: &str| {
         let card = seen.scorecards.iter().find(|card| card.agent == agent).unwrap();
         [card.handle_time, card.reply_time, card.csat].map(|result| Some(result?.value))
@@ -173,16 +155,32 @@ async fn weights_change_the_score_and_are_validated() {
     for (weight, target) in [(101, 85.0), (5, 0.0), (5, 101.0), (5, f64::NAN)] {
         assert_eq!(set(weight, target, 0).await, Err(ErrorReason::FieldInvalid));
     }
-    let request = v1::GetScorecardsRequest::default;
-    fixture.call(ANNA, request()).await.unwrap();
     set(0, 85.0, 0).await.unwrap();
     assert_eq!(set(1, 85.0, 0).await, Err(ErrorReason::Conflict));
-    let seen = fixture.call(ANNA, v1::GetScorecardsRequest::default()).await;
+    let seen = fixture.scorecards(STAFF.principal(ANNA), v1::GetScorecardsRequest::default()).await;
     assert_eq!(seen.unwrap().scorecards[0].score, Some(80.0));
-    assert_eq!(fixture.history.asked.lock().len(), 1);
-    fixture.clock.advance_ms(crate::coaching::scorecards::CACHE_MS);
-    fixture.call(ANNA, request()).await.unwrap();
-    assert_eq!(fixture.history.asked.lock().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn figures_name_a_missing_site_and_are_reused_while_settings_apply_at_once() {
+    let fixture = Fixture::start();
+    let get = async || fixture.call(ANNA, v1::GetScorecardsRequest::default()).await.unwrap();
+    fixture.memory.groups[2].set_quorum(false);
+    assert!(get().await.missing_sites.contains(&"sha".to_owned()));
+
+    fixture.memory.groups[2].set_quorum(true);
+    let quality = Some(v1::ScorecardGoal { weight: 0, target: 85.0 });
+    let settings = Some(v1::CoachingSettings { quality, ..v1::CoachingSettings::defaults() });
+    fixture
+        .call("root", v1::SetCoachingSettingsRequest { settings, ..Default::default() })
+        .await
+        .unwrap();
+    let reused = get().await;
+    assert!(!reused.missing_sites.is_empty());
+    assert_eq!(reused.settings.unwrap().quality, quality);
+
+    fixture.clock.advance_ms(scorecards::CACHE_MS);
+    assert_eq!(get().await.missing_sites, [""; 0]);
 }
 
 #[tokio::test]
@@ -221,7 +219,6 @@ async fn invalid_or_foreign_training_is_refused() {
 #[tokio::test]
 async fn training_from_a_review_is_assigned_once() {
     let fixture = Fixture::start();
-    let link = fixture.context.links.coaching.get().unwrap();
     let task = TrainingTask {
         id: "review-1".to_owned(),
         agent: LI.to_owned(),
@@ -229,11 +226,11 @@ async fn training_from_a_review_is_assigned_once() {
         minutes: 30,
         ..TrainingTask::default()
     };
-    link.assign(&task).await.unwrap();
-    assert_eq!(link.open_training().unwrap(), std::slice::from_ref(&task));
+    fixture.service.assign(&task).await.unwrap();
+    assert_eq!(open_training(&fixture.context).unwrap(), std::slice::from_ref(&task));
     assert_eq!(fixture.complete(LI, &task.id).await, Ok(TrainingState::Completed));
-    assert_eq!(link.assign(&task).await.unwrap(), task.id);
-    assert_eq!(link.open_training().unwrap(), []);
+    assert_eq!(fixture.service.assign(&task).await.unwrap(), task.id);
+    assert_eq!(open_training(&fixture.context).unwrap(), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,7 +238,6 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
     let fixture = Fixture::start();
     fixture.cluster.place_accounts("-de", &[2]);
     fixture.restrict_account("mail-de", &["fra"]);
-    let link = fixture.context.links.coaching.get().unwrap();
     let assign = async |conversation_id: &str, title: &str| {
         let task = TrainingTask {
             id: format!("review-{conversation_id}"),
@@ -251,11 +247,13 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
             minutes: 30,
             ..TrainingTask::default()
         };
-        link.assign(&task).await.unwrap();
+        fixture.service.assign(&task).await.unwrap();
     };
-    let in_control_group =
-        || Vec::from_iter(link.open_training().unwrap().into_iter().map(|task| task.title));
+    let in_control_group = || {
+        Vec::from_iter(open_training(&fixture.context).unwrap().into_iter().map(|task| task.title))
+    };
 
+    place_training(&fixture, LI, &["Refunds", "Kowalski"]);
     *fixture.cluster.version.lock() = FIRST_VERSION;
     assign("c1-1", "Refunds").await;
     assign("c2-1", "Kowalski").await;
@@ -268,8 +266,7 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
     assert_eq!(in_control_group(), ["Refunds", "Kowalski", "Review of c2-2"]);
     tokio::time::sleep(Duration::from_secs(70)).await;
     assert_eq!(in_control_group(), ["Refunds", "Review of c2-1", "Review of c2-2"]);
-    let retitled = [((LI.to_owned(), "Kowalski".to_owned()), "Review of c2-1".to_owned())];
-    assert_eq!(*fixture.world.retitled.lock().unwrap(), retitled.into());
+    assert_eq!(placed_training(&fixture), ["Refunds", "Review of c2-1"]);
 
     let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap().assignments;
     let titles = Vec::from_iter(listed.into_iter().map(|assignment| assignment.title));
@@ -282,7 +279,6 @@ async fn erasure_removes_the_titles_of_training_from_the_customers_conversations
     fixture.cluster.place_accounts("-de", &[2]);
     fixture.restrict_account("mail-de", &["fra"]);
     *fixture.cluster.version.lock() = VERSION_11;
-    let link = fixture.context.links.coaching.get().unwrap();
     for (conversation_id, title) in [("c1-1", "Nowak"), ("c1-2", "Refunds"), ("c2-1", "Ms Nowak")] {
         let task = TrainingTask {
             id: format!("review-{conversation_id}"),
@@ -292,10 +288,11 @@ async fn erasure_removes_the_titles_of_training_from_the_customers_conversations
             minutes: 30,
             ..TrainingTask::default()
         };
-        link.assign(&task).await.unwrap();
+        fixture.service.assign(&task).await.unwrap();
     }
 
-    let service = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    place_training(&fixture, LI, &["Nowak", "Refunds"]);
+    let service = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let conversation_ids = vec!["c1-1".to_owned(), "c2-1".to_owned()];
     let subject = kit::DataSubject { conversation_ids, ..Default::default() };
     let exported = service.export(&subject).await.unwrap();
@@ -305,14 +302,12 @@ async fn erasure_removes_the_titles_of_training_from_the_customers_conversations
     let listed = fixture.call(LI, v1::ListTrainingRequest::default()).await.unwrap().assignments;
     let titles = Vec::from_iter(listed.into_iter().map(|assignment| assignment.title));
     assert_eq!(titles, ["Review of c2-1", "Refunds", "Review of c1-1"]);
-    let retitled = [((LI.to_owned(), "Nowak".to_owned()), "Review of c1-1".to_owned())];
-    assert_eq!(*fixture.world.retitled.lock().unwrap(), retitled.into());
+    assert_eq!(placed_training(&fixture), ["Review of c1-1", "Refunds"]);
 }
 
 #[tokio::test]
 async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
     let fixture = Fixture::start();
-    let link = fixture.context.links.coaching.get().unwrap();
     let update = v1::UpdateDevelopmentPlanRequest {
         agent: LI.to_owned(),
         concurrent_max: Some(1),
@@ -321,9 +316,9 @@ async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
         ..Default::default()
     };
     fixture.call("sue", update).await.unwrap();
-    assert!(link.is_new_agent(LI) && !link.is_new_agent(ANNA));
+    assert!(fixture.service.is_new_agent(LI) && !fixture.service.is_new_agent(ANNA));
     fixture.clock.advance_ms(14 * DAY_MS);
-    assert!(!link.is_new_agent(LI));
+    assert!(!fixture.service.is_new_agent(LI));
     let listed = fixture.call(LI, v1::ListDevelopmentPlansRequest {}).await;
     let plan = listed.unwrap().plans.remove(0);
     assert_eq!((plan.concurrent_max, plan.daily_max), (0, 40));
@@ -381,13 +376,19 @@ async fn finished_training_lasts_as_long_as_reports_and_unfinished_training_stay
 #[tokio::test]
 async fn scorecards_are_refused_once_a_part_of_their_month_is_deleted() {
     let fixture = Fixture::start();
-    let current = fixture.call("sue", v1::GetScorecardsRequest::default()).await.unwrap();
+    let current = fixture
+        .scorecards(STAFF.principal("sue"), v1::GetScorecardsRequest::default())
+        .await
+        .unwrap();
     let request = v1::GetScorecardsRequest { month: current.month, ..Default::default() };
     let periods = Retention { report_days: 90, ..Retention::default() };
     set_retention(&fixture.context.store, &periods).await;
 
     fixture.clock.advance_ms(55 * DAY_MS);
-    assert_eq!(fixture.call("sue", request.clone()).await.unwrap().board, current.board);
+    assert_eq!(
+        fixture.scorecards(STAFF.principal("sue"), request.clone()).await.unwrap().board,
+        current.board
+    );
     fixture.clock.advance_ms(35 * DAY_MS + 1);
     assert_eq!(fixture.call("sue", request).await, Err(ErrorReason::NotAllowed));
 }
@@ -407,7 +408,7 @@ async fn month_keeps_the_weights_with_which_it_ended() {
     };
     let score = async |month: &str| {
         let request = v1::GetScorecardsRequest { month: month.to_owned(), ..Default::default() };
-        let seen = fixture.call(ANNA, request).await.unwrap();
+        let seen = fixture.scorecards(STAFF.principal(ANNA), request).await.unwrap();
         (seen.month, seen.scorecards[0].score.unwrap())
     };
     let (first, _) = score("").await;

@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
-use kit::{
-    CONTROL_GROUP, ResidentText, TrainingTitles, Transaction, ask_groups, conversation_cell,
-};
+use kit::{CONTROL_GROUP, ResidentText, Transaction, ask_groups, conversation_cell};
 use proto_api::v1::Refusal;
 
 use crate::coaching::v1::TrainingAssignment;
 use crate::coaching::{LOOKUPS_MAX, Service};
+use crate::schedules::TrainingTitles;
 
 /// The titles that one pass moves. Their assignments fit in one transaction.
 const MOVED_MAX: usize = 200;
@@ -97,9 +96,7 @@ impl Service {
         }
 
         // The schedules come first, because only the earlier title finds their copies.
-        if let Some(schedules) = self.context.links.training_copies.get()? {
-            schedules.retitle_training(&titles).await?;
-        }
+        self.schedules.retitle_training(&titles).await?;
         // After a conflict, the next pass moves them.
         store.commit(CONTROL_GROUP, writes).await.map(drop)
     }

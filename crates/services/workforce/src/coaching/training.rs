@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use kit::agent_plans::AgentDevelopment;
 use kit::{
-    CONTROL_GROUP, Coaching, DAY_MS, DataClass, Entity as _, Event, Order, Reference, Run, Scan,
-    Stored, TrainingTask, Transaction, merge_runs, not_allowed, principal, scan_below,
+    CONTROL_GROUP, DAY_MS, DataClass, Entity as _, Event, Order, Reference, Run, Scan,
+    ServiceContext, Stored, Transaction, merge_runs, not_allowed, principal, scan_below,
 };
 use ports::requests::access::staff_scope::StaffScope;
 use ports::requests::access::visibility::may_qualify;
@@ -84,6 +84,25 @@ impl TrainingAssignment {
     }
 }
 
+/// Training that an agent has yet to complete.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TrainingTask {
+    /// The assignment's ID. For a new assignment, it identifies the cause in at most 64 bytes.
+    pub(crate) id: String,
+    /// The agent.
+    pub(crate) agent: String,
+    /// What the agent is to learn.
+    pub(crate) title: String,
+    /// The conversation to learn from. May be empty.
+    pub(crate) conversation_id: String,
+    /// The time to schedule for it.
+    pub(crate) minutes: u32,
+    /// When it is due, or 0 if it has no deadline.
+    pub(crate) due_wall_ms: u64,
+    /// The user who assigned it.
+    pub(crate) assigned_by: String,
+}
+
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListTrainingRequest => list(service, request, call).await,
     v1::AssignTrainingRequest => assign(service, request, call).await,
@@ -92,16 +111,6 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 });
 
 impl Service {
-    /// Returns a scan that finds all unfinished assignments. Until those of release 0.3.0 are
-    /// converted, it also finds the others.
-    fn unfinished_scan(&self) -> Scan {
-        if self.context.is_converted::<TrainingAssignment>() {
-            Scan::prefix(TrainingAssignment::KIND, Order::IndexKey, &(list_prefix("") + UNFINISHED))
-        } else {
-            Scan::prefix(TrainingAssignment::KIND, Order::Id, "")
-        }
-    }
-
     /// Validates a new assignment, and returns the transaction that creates it.
     async fn create(
         &self,
@@ -129,7 +138,7 @@ impl Service {
                 "must be a skill in the routing configuration",
             ));
         }
-        if self.context.store.local_control().0.count_scan(&self.unfinished_scan())
+        if self.context.store.local_control().0.count_scan(&unfinished_scan(&self.context))
             >= UNFINISHED_MAX
         {
             return Err(exhausted("unfinished training assignments", UNFINISHED_MAX));
@@ -337,9 +346,9 @@ async fn cancel(
     })
 }
 
-#[async_trait::async_trait]
-impl Coaching for Service {
-    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
+impl Service {
+    /// Assigns training, and returns the assignment's ID. This is idempotent by `task.id`.
+    pub(crate) async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
         validate::max_bytes("training_id", &task.id, ID_BYTES_MAX)?;
         let store = &self.context.store;
         // A repeat must not replace the title in the cell.
@@ -351,24 +360,36 @@ impl Coaching for Service {
         Ok(task.id.clone())
     }
 
-    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
-        let control = self.context.store.local_control();
-        let all = control.scan_values::<TrainingAssignment>(self.unfinished_scan())?;
-        let open = all.into_iter().filter(|assignment| assignment.state() == TrainingState::Open);
-        let task = |assignment: TrainingAssignment| TrainingTask {
-            id: assignment.training_id,
-            agent: assignment.agent,
-            title: assignment.title,
-            conversation_id: assignment.conversation_id,
-            minutes: assignment.minutes,
-            due_wall_ms: assignment.due_wall_ms,
-            assigned_by: assignment.assigned_by,
-        };
-        Ok(open.map(task).collect())
-    }
-
-    fn is_new_agent(&self, agent: &str) -> bool {
+    /// Returns true if the agent is still in their onboarding period, from the local replica.
+    pub(crate) fn is_new_agent(&self, agent: &str) -> bool {
         let plan = self.context.store.local_control().get::<AgentDevelopment>(agent);
         matches!(plan, Ok(Some(plan)) if plan.value.concurrent_until_wall_ms > self.context.now_ms())
     }
+}
+
+/// Returns a scan that finds all unfinished assignments. Until those of release 0.3.0 are
+/// converted, it also finds the others.
+fn unfinished_scan(context: &ServiceContext) -> Scan {
+    if context.is_converted::<TrainingAssignment>() {
+        Scan::prefix(TrainingAssignment::KIND, Order::IndexKey, &(list_prefix("") + UNFINISHED))
+    } else {
+        Scan::prefix(TrainingAssignment::KIND, Order::Id, "")
+    }
+}
+
+/// Returns the open assignments, from the local replica.
+pub(crate) fn open_training(context: &ServiceContext) -> Result<Vec<TrainingTask>, Refusal> {
+    let control = context.store.local_control();
+    let all = control.scan_values::<TrainingAssignment>(unfinished_scan(context))?;
+    let open = all.into_iter().filter(|assignment| assignment.state() == TrainingState::Open);
+    let task = |assignment: TrainingAssignment| TrainingTask {
+        id: assignment.training_id,
+        agent: assignment.agent,
+        title: assignment.title,
+        conversation_id: assignment.conversation_id,
+        minutes: assignment.minutes,
+        due_wall_ms: assignment.due_wall_ms,
+        assigned_by: assignment.assigned_by,
+    };
+    Ok(open.map(task).collect())
 }

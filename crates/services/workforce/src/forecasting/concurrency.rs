@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kit::{MeasureRow, staffs};
+use kit::staffs;
+use reports::MeasureRow;
 use types::ids::ChannelId;
 use types::routing_config::{AgentProfile, ChannelConfig, RoutingConfig};
 

@@ -1,4 +1,4 @@
-//! The RPCs and the `Forecasts` link, which gather a queue's inputs and run the model on them.
+//! The RPCs and the requirements for schedules, which gather a queue's inputs and run the model on them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,18 +9,24 @@ use erlang::StaffingModel;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::tz::TimeZone;
 use kit::{
-    BusinessTime, CONTROL_GROUP, DAY_MS, Dimension, Event, Forecasts, HistoryRows, MeasureQuery,
-    MeasureRow, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Registry, ServiceContext,
-    Transaction, allows, not_allowed, principal, queue_config, queue_hours, require, staffs,
+    BusinessTime, CONTROL_GROUP, DAY_MS, Event, Registry, ServiceContext, Transaction, allows,
+    not_allowed, principal, queue_config, queue_hours, require, staffs,
 };
 use parking_lot::Mutex;
 use ports::requests::errors::{RefusalExt as _, field_invalid, permission_denied, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use reports::{
+    Dimension, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionFacts, RegionWaits,
+    Regions, Reporting,
+};
+use tickets::Tickets;
 use tokio::sync::Semaphore;
 use types::ids::{ChannelId, QueueId};
 use types::routing_config::{RoutingConfig, ServiceLevel};
 
+use crate::Deps;
+use crate::forecasting::QueueNeed;
 use crate::forecasting::outlook::Outlook;
 use crate::forecasting::series::{self, SLOT_MS, Series};
 use crate::forecasting::settings::{self, PATIENCE_S_MAX, WITHIN_S_MAX};
@@ -32,7 +38,7 @@ use crate::forecasting::{concurrency, import};
 const RANGE_DAYS_MAX: u32 = 35;
 const HISTORY_DAYS: u64 = 399;
 /// How long history is reused. Settings and imports apply immediately.
-pub(crate) const CACHE_MS: u64 = 60_000;
+const CACHE_MS: u64 = 60_000;
 /// The most forecasts that a node computes at once.
 const JOBS_MAX: usize = 2;
 
@@ -90,6 +96,9 @@ impl<T> Cache<T> {
 /// The service's state on one node.
 pub(crate) struct Forecaster {
     context: ServiceContext,
+    tickets: Arc<Tickets>,
+    reporting: Arc<Reporting>,
+    regions: Arc<Regions>,
     demand: Cache<QueueDemand>,
     waits: Cache<RegionWaits>,
     handled: Cache<MeasureRow>,
@@ -112,18 +121,24 @@ struct Profile {
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    kit::use_links!(registry, context.links, [history, regions, tickets]);
+pub(crate) fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: &Deps,
+) -> Arc<Forecaster> {
     let service = Arc::new(Forecaster {
         context: context.clone(),
+        tickets: deps.tickets.clone(),
+        reporting: deps.reporting.clone(),
+        regions: deps.regions.clone(),
         demand: Cache::default(),
         waits: Cache::default(),
         handled: Cache::default(),
         jobs: Semaphore::new(JOBS_MAX),
     });
     context.outlives_former_period::<ImportedHistory>(|history| history.expires_wall_ms = 0);
-    context.links.forecasts.set(&(service.clone() as _));
-    registry.serve(&v1::SCHEMA, &[declare], service);
+    registry.serve(&v1::SCHEMA, &[declare], service.clone());
+    service
 }
 
 kit::declare_handlers!(|forecaster: &Arc<Forecaster>, request, call| {
@@ -312,16 +327,14 @@ impl Forecaster {
     }
 
     async fn profile(&self, queue: &str) -> Result<Profile, Refusal> {
-        let links = &self.context.links;
         let config = self.context.routing_config()?;
-        let history = links.history.get()?;
         let now_ms = self.context.now_ms();
         // A repeated call asks for the same period, so that it joins a slow scan.
         let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
-        let waits = history.waits(end_ms.saturating_sub(28 * DAY_MS)..end_ms);
+        let waits = self.reporting.waits(end_ms.saturating_sub(28 * DAY_MS)..end_ms);
         let (waits, _) = self.waits.get("", now_ms, waits).await?;
         let names = regions_of(queue, &waits.rows, &config);
-        let mut regions = links.regions.get()?.list()?;
+        let mut regions = self.regions.list()?;
         regions.retain(|region| names.contains(&region.region));
         let store = &self.context.store;
         let settings = store.local_settings::<QueueSettings>(queue)?.settings.unwrap_or_default();
@@ -332,7 +345,7 @@ impl Forecaster {
         };
         let imported = read_import(false)?;
         let imported_mail = read_import(true)?;
-        let target_ms = links.tickets.get()?.reply_target_ms(queue)?;
+        let target_ms = self.tickets.reply_target_ms(queue)?;
         let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
         let region = regions.iter().find(|region| is_largest(&region.region));
         let site = config.sites.iter().find(|site| is_largest(site.0.as_str()));
@@ -363,8 +376,7 @@ impl Forecaster {
             group_by: vec![Dimension::Queue, Dimension::Channel],
             ..MeasureQuery::default()
         };
-        let history = self.context.links.history.get()?;
-        let (handled, _) = self.handled.get("", now_ms, history.measures(&query)).await?;
+        let (handled, _) = self.handled.get("", now_ms, self.reporting.measures(&query)).await?;
 
         let config = self.context.routing_config()?;
         let queue = queue.to_owned();
@@ -381,10 +393,10 @@ impl Forecaster {
     ) -> Result<T, Refusal> {
         let mut profile = self.profile(queue).await?;
         profile.concurrency = self.concurrency(queue, profile.can_all_wait()).await?;
-        let history = self.context.links.history.get()?;
         let now_ms = self.context.now_ms();
         let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
-        let demand = history.demand(queue, end_ms.saturating_sub(HISTORY_DAYS * DAY_MS)..end_ms);
+        let demand =
+            self.reporting.demand(queue, end_ms.saturating_sub(HISTORY_DAYS * DAY_MS)..end_ms);
         let (demand, read_ms) = self.demand.get(queue, now_ms, demand).await?;
         self.compute(move || profile.workload(&demand, read_ms).map(job)).await
     }
@@ -539,11 +551,12 @@ impl Forecaster {
         }
         Ok(need)
     }
-}
 
-#[async_trait::async_trait]
-impl Forecasts for Forecaster {
-    async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
+    /// Returns the requirements of every queue that has history, for up to 35 days.
+    pub(crate) async fn requirements(
+        &self,
+        wall_ms: Range<u64>,
+    ) -> Result<Vec<QueueNeed>, Refusal> {
         // A range of local days is an hour longer if the clocks go back.
         let limit_ms = u64::from(RANGE_DAYS_MAX) * DAY_MS + 2 * SLOT_MS;
         if wall_ms.end.saturating_sub(wall_ms.start) > limit_ms {
@@ -558,5 +571,58 @@ impl Forecasts for Forecaster {
         let mut needs: Vec<QueueNeed> = needs.try_collect().await?;
         needs.retain(|need| !need.intervals.is_empty());
         Ok(needs)
+    }
+}
+
+/// Tests that need weeks of exact figures put them in place of a reading of the history.
+#[cfg(test)]
+impl Forecaster {
+    pub(crate) fn assume_demand(&self, queue: &str, demand: HistoryRows<QueueDemand>) {
+        let reading = (Arc::new(demand), self.context.now_ms());
+        self.demand.0.lock().insert(queue.to_owned(), reading);
+    }
+
+    /// The rows are by queue and channel.
+    pub(crate) fn assume_handled(&self, rows: Vec<MeasureRow>) {
+        let reading =
+            (Arc::new(HistoryRows { rows, ..HistoryRows::default() }), self.context.now_ms());
+        self.handled.0.lock().insert(String::new(), reading);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_complete_reading_is_reused_and_only_for_a_while() {
+        let cache = Cache::<u64>::default();
+        let read = async |now_ms: u64, missing_sites: Vec<String>| {
+            let found = HistoryRows { rows: vec![now_ms], missing_sites, has_sample: false };
+            cache.get("", now_ms, async { Ok(found) }).await.unwrap().0.rows[0]
+        };
+
+        assert_eq!(read(0, vec!["sha".to_owned()]).await, 0);
+        assert_eq!(read(1, Vec::new()).await, 1);
+        assert_eq!(read(CACHE_MS, Vec::new()).await, 1);
+        assert_eq!(read(CACHE_MS + 1, Vec::new()).await, CACHE_MS + 1);
+    }
+
+    #[test]
+    fn patience_is_the_mean_of_the_regions_that_have_an_estimate() {
+        let config = service_testkit::parse_routing(service_testkit::SAMPLE_ROUTING);
+        let region = |patience_s| RegionFacts { patience_s, ..RegionFacts::default() };
+        let profile = Profile {
+            zone: TimeZone::UTC,
+            regions: [Some(100.0), None, Some(140.0)].map(region).into(),
+            service_level: queue_config(&config, "account-de").unwrap().service_level.clone(),
+            settings: ForecastSettings::default(),
+            imported: ImportedHistory::default(),
+            imported_mail: ImportedHistory::default(),
+            reply_within_s: 0.0,
+            hours: BusinessTime(None),
+            concurrency: 1.0,
+        };
+        assert_eq!(profile.staffing().patience_s, Some(120.0));
     }
 }

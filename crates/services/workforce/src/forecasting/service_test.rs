@@ -1,16 +1,21 @@
-//! Tests of `ForecastService` and the `Forecasts` link, with fake history and regions.
+//! Tests of `ForecastService` and the requirements for schedules.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use kit::testing::MemoryTickets;
-use kit::{DAY_MS, Dimension, MeasureRow, QueueDemand, RegionFacts, Regions};
+use kit::DAY_MS;
+use kit::testing::FixedStaff;
+use parking_lot::Mutex;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, provide, root_as};
+use reports::regions::v1 as regions;
+use reports::{HistoryRows, MeasureRow, QueueDemand};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, root_as};
 
+use crate::fixture_test;
 use crate::forecasting::series::SLOT_MS;
 use crate::forecasting::v1::{self, ForecastSettings};
+use crate::forecasting::{Forecaster, QueueNeed};
 
 const QUEUE: &str = "account-de";
 /// 2027-03-24 at 12:00 in Berlin, four days before the clocks go forward.
@@ -31,36 +36,18 @@ queue.account-de = { languages = { en = 3 }, hours = "office", service_level = {
 agent.ann = { name = "Ann", site = "fra", languages = { en = 5 } }
 "#;
 
-struct TwoRegions;
-
-impl Regions for TwoRegions {
-    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
-        let region = |region: &str, within_s| RegionFacts {
-            region: region.to_owned(),
-            time_zone: "Europe/Berlin".to_owned(),
-            holidays: vec![("2027-03-26".to_owned(), format!("Holiday in {region}"))],
-            patience_s: Some(120.0),
-            answer_within_s: Some(within_s),
-        };
-        Ok(vec![region("fra", 20.0), region("sha", 5.0)])
-    }
-
-    fn offers_callback(&self, _: &str, _: u64) -> bool {
-        false
-    }
-}
-
 struct Fixture {
     node: TestNode,
-    history: Arc<MemoryHistory>,
-    tickets: Arc<MemoryTickets>,
+    service: Arc<Forecaster>,
+    /// The demand that each call assumes. Without rows, the service reads the real history.
+    demand: Mutex<HistoryRows<QueueDemand>>,
 }
 
 deref_to_node!(Fixture);
 
 impl Fixture {
-    fn start() -> Self {
-        let fixture = Self::with_routing(SAMPLE_ROUTING);
+    async fn start() -> Self {
+        let fixture = Self::with_routing(SAMPLE_ROUTING).await;
         // The textbook figures are for agents who take one conversation at a time.
         fixture.edit_routing(|routing| {
             routing.channels.values_mut().for_each(|channel| channel.count_max = Some(1));
@@ -68,21 +55,75 @@ impl Fixture {
         fixture
     }
 
-    fn with_routing(routing: &str) -> Self {
+    async fn with_routing(routing: &str) -> Self {
         let mut node = TestNode::with_routing(routing);
         node.clock.set_ms(NOW_MS);
-        let history = Arc::<MemoryHistory>::default();
-        provide!(node, history, [history]);
-        provide!(node, Arc::new(TwoRegions), [regions]);
-        let tickets = Arc::<MemoryTickets>::default();
-        provide!(node, tickets, [tickets]);
-        crate::forecasting::register(&node.context, &mut node.registry);
-        Self { node, history, tickets }
+        let deps = fixture_test::deps(&mut node, FixedStaff(&[]));
+        let service = crate::forecasting::register(&node.context, &mut node.registry, &deps);
+        let fixture = Self { node, service, demand: Mutex::default() };
+
+        for site in fixture.context.routing_config().unwrap().sites.keys() {
+            fixture.set_region(site.as_str(), if site.as_str() == "fra" { 20 } else { 5 }).await;
+        }
+        fixture.set_reply_target(24 * 60).await;
+        fixture
+    }
+
+    async fn set_region(&self, region: &str, answer_within_s: u32) {
+        let holiday = regions::RegionHoliday {
+            date: "2027-03-26".to_owned(),
+            name: format!("Holiday in {region}"),
+        };
+        let profile = Some(regions::RegionProfile {
+            name: region.to_owned(),
+            time_zone: "Europe/Berlin".to_owned(),
+            holidays: vec![holiday],
+            overrides: Some(regions::RegionTimes { answer_within_s, ..Default::default() }),
+            ..Default::default()
+        });
+        let request = regions::SetRegionProfileRequest {
+            region: region.to_owned(),
+            profile,
+            ..Default::default()
+        };
+        self.node.call(request).await.unwrap();
+    }
+
+    /// Gives all tickets one target for their first response.
+    async fn set_reply_target(&self, first_response_minutes: u32) {
+        let read = self.node.call(tickets::v1::GetTicketSettingsRequest::default()).await.unwrap();
+        let mut settings = read.settings.unwrap();
+        settings.sla_policies = vec![tickets::v1::SlaPolicy {
+            name: "all".to_owned(),
+            first_response_minutes,
+            ..Default::default()
+        }];
+        let request = tickets::v1::SetTicketSettingsRequest {
+            settings: Some(settings),
+            revision: read.revision,
+            ..Default::default()
+        };
+        self.node.call(request).await.unwrap();
+    }
+
+    fn assume_demand(&self) {
+        for queue in [QUEUE, "chat"] {
+            let mut demand = self.demand.lock().clone();
+            demand.rows.retain(|row| row.queue == queue);
+            if !demand.rows.is_empty() {
+                self.service.assume_demand(queue, demand);
+            }
+        }
+    }
+
+    async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
+        self.assume_demand();
+        self.service.requirements(wall_ms).await
     }
 
     /// Starts with four weeks of the textbook load: 100 conversations of 180 s in every half hour.
-    fn with_history(today: u32) -> Self {
-        let fixture = Self::start();
+    async fn with_history(today: u32) -> Self {
+        let fixture = Self::start().await;
         fixture.record(TODAY_MS - 28 * DAY_MS..TODAY_MS, 100);
         fixture.record(TODAY_MS..NOW_MS, today);
         fixture
@@ -98,7 +139,7 @@ impl Fixture {
             ..QueueDemand::default()
         };
         let rows = wall_ms.step_by(SLOT_MS as usize).map(row);
-        self.history.demand.lock().rows.extend(rows);
+        self.demand.lock().rows.extend(rows);
     }
 
     /// Records four weeks of mail of 270 s, of which an agent answers 6 in a half hour at 90%.
@@ -112,10 +153,11 @@ impl Fixture {
             ..QueueDemand::default()
         };
         let rows = (TODAY_MS - 28 * DAY_MS..NOW_MS).step_by(SLOT_MS as usize).map(row);
-        self.history.demand.lock().rows.extend(rows);
+        self.demand.lock().rows.extend(rows);
     }
 
     async fn call<R: Rpc>(&self, queues: &[&str], request: R) -> Result<R::Response, ErrorReason> {
+        self.assume_demand();
         let queues = queues.iter().map(|queue| (*queue).to_owned()).collect();
         self.try_as(Principal { queues, ..root_as(Role::Admin) }, request).await
     }
@@ -170,16 +212,16 @@ fn plans(last_date: &str, end_time: &str) -> ForecastSettings {
 
 #[tokio::test]
 async fn requirements_follow_the_history_and_the_queues_regions() {
-    let fixture = Fixture::with_history(100);
+    let fixture = Fixture::with_history(100).await;
     let staffing = v1::StaffingSettings {
         erlang_a: true,
+        patience_s: Some(120.0),
         shrinkage_percent: Some(25.0),
         ..Default::default()
     };
     let settings = ForecastSettings { staffing: Some(staffing), ..Default::default() };
     fixture.set(settings).await.unwrap();
-    let link = fixture.context.links.forecasts.get().unwrap();
-    let needs = link.requirements(NOW_MS..NOW_MS + 7 * DAY_MS).await.unwrap();
+    let needs = fixture.requirements(NOW_MS..NOW_MS + 7 * DAY_MS).await.unwrap();
     let [need] = needs.as_slice() else {
         panic!("only one queue has history");
     };
@@ -187,12 +229,12 @@ async fn requirements_follow_the_history_and_the_queues_regions() {
     assert_eq!((need.intervals.len(), need.is_rough), (336, false));
     // The queue's target of 85% takes 13 agents before shrinkage.
     assert!(need.intervals.iter().all(|interval| interval.agents == 18));
-    assert!(link.requirements(0..NOW_MS).await.is_err());
+    assert!(fixture.requirements(0..NOW_MS).await.is_err());
 }
 
 #[tokio::test]
 async fn campaigns_and_overrides_change_their_days() {
-    let fixture = Fixture::with_history(100);
+    let fixture = Fixture::with_history(100).await;
     fixture.set(plans("2027-03-26", "00:00")).await.unwrap();
     let day = fixture.day("2027-03-26").await;
     let campaign = &day.intervals[45];
@@ -208,15 +250,14 @@ async fn campaigns_and_overrides_change_their_days() {
 
 #[tokio::test]
 async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
-    let fixture = Fixture::with_history(150);
-    fixture.history.demand.lock().missing_sites = vec!["sha".to_owned()];
+    let fixture = Fixture::with_history(150).await;
+    fixture.demand.lock().missing_sites = vec!["sha".to_owned()];
     let partial = fixture.day("").await;
     assert_eq!(partial.missing_sites, ["sha"]);
     assert_eq!(partial.reforecast_factor, None);
-    let link = fixture.context.links.forecasts.get().unwrap();
-    let refused = link.requirements(NOW_MS..NOW_MS + DAY_MS).await.err();
+    let refused = fixture.requirements(NOW_MS..NOW_MS + DAY_MS).await.err();
     assert!(refused.unwrap().message.contains("(sha)"));
-    fixture.history.demand.lock().missing_sites.clear();
+    fixture.demand.lock().missing_sites.clear();
     let today = fixture.day("").await.intervals;
     assert_eq!((today[23].actual, today[23].reforecast), (Some(150.0), None));
     assert!(today[24].reforecast.unwrap() > 140.0 && today[24].agents > today[23].agents);
@@ -225,11 +266,9 @@ async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
 
 #[tokio::test]
 async fn the_first_hour_gives_a_rough_forecast() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     assert_eq!(fixture.day("").await.intervals, []);
     fixture.record(NOW_MS - SLOT_MS..NOW_MS + SLOT_MS, 4);
-    assert_eq!(fixture.day("").await.intervals, [], "the result is cached");
-    fixture.clock.advance_ms(crate::forecasting::service::CACHE_MS);
     let day = fixture.day("2027-03-30").await;
     assert!(day.rough && day.accuracy.is_none());
     assert!(
@@ -241,8 +280,8 @@ async fn the_first_hour_gives_a_rough_forecast() {
 
 #[tokio::test]
 async fn the_backlog_of_a_new_mailbox_is_not_taken_for_a_rate() {
-    let fixture = Fixture::with_routing(MAIL_ROUTING);
-    fixture.history.demand.lock().rows.push(QueueDemand {
+    let fixture = Fixture::with_routing(MAIL_ROUTING).await;
+    fixture.demand.lock().rows.push(QueueDemand {
         queue: QUEUE.to_owned(),
         start_wall_ms: NOW_MS - SLOT_MS,
         deferred: 48,
@@ -255,7 +294,7 @@ async fn the_backlog_of_a_new_mailbox_is_not_taken_for_a_rate() {
 #[tokio::test]
 async fn a_rough_forecast_needs_no_agents_while_the_queue_is_closed() {
     let routing = MAIL_ROUTING.replace(r#"within = "8h""#, r#"within = "20s""#);
-    let fixture = Fixture::with_routing(&routing);
+    let fixture = Fixture::with_routing(&routing).await;
     fixture.record(NOW_MS - SLOT_MS..NOW_MS + SLOT_MS, 4);
     let day = fixture.day("2027-03-30").await;
     let is_staffed = Vec::from_iter(day.intervals.iter().map(|interval| interval.agents > 0));
@@ -264,7 +303,7 @@ async fn a_rough_forecast_needs_no_agents_while_the_queue_is_closed() {
 
 #[tokio::test]
 async fn imports_add_up_replace_recorded_days_and_can_be_deleted() {
-    let fixture = Fixture::with_history(100);
+    let fixture = Fixture::with_history(100).await;
     assert_eq!(fixture.import("date,00:00,00:30\n2027-03-23,7,0\n", false).await, Ok(1));
     assert_eq!(fixture.import("date,00:00,00:30\n2026-03-23,7,0\n", false).await, Ok(2));
     assert_eq!(fixture.import("date\n", true).await, Err(ErrorReason::FieldInvalid));
@@ -284,7 +323,7 @@ async fn imports_add_up_replace_recorded_days_and_can_be_deleted() {
 
 #[tokio::test]
 async fn invalid_stale_and_unauthorized_requests_are_refused() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     let mut invalid =
         [plans("2027-03-25", "00:00"), plans("2027-03-26", "23:15"), plans("2027-03-26", "22:00")]
             .to_vec();
@@ -306,7 +345,7 @@ async fn invalid_stale_and_unauthorized_requests_are_refused() {
 async fn site_limited_supervisor_cannot_write() {
     async fn refused<R: Rpc>(request: R) -> Option<ErrorReason> {
         let caller = Principal { sites: vec!["sha".to_owned()], ..root_as(Role::Admin) };
-        Fixture::start().try_as(caller, request).await.err()
+        Fixture::start().await.try_as(caller, request).await.err()
     }
     let denied = Some(ErrorReason::PermissionDenied);
     let set = v1::SetForecastSettingsRequest {
@@ -321,7 +360,7 @@ async fn site_limited_supervisor_cannot_write() {
 
 #[tokio::test]
 async fn an_hourly_import_of_100_contacts_requires_12_agents_in_every_half_hour() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     let staffing = v1::StaffingSettings { target_percent: Some(80.0), ..Default::default() };
     let settings = ForecastSettings { staffing: Some(staffing), ..Default::default() };
     fixture.set(settings).await.unwrap();
@@ -335,15 +374,14 @@ async fn an_hourly_import_of_100_contacts_requires_12_agents_in_every_half_hour(
 
 #[tokio::test]
 async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
-    let fixture = Fixture::with_routing(MAIL_ROUTING);
-    fixture.tickets.0.lock().sla_reply_ms = Some(28_800_000);
+    let fixture = Fixture::with_routing(MAIL_ROUTING).await;
+    fixture.set_reply_target(8 * 60).await;
     fixture.record_mail(6);
     let day = fixture.day("2027-04-14").await;
     assert_eq!((day.deferred_only, day.reply_within_s), (true, Some(28_800.0)));
     let agents = Vec::from_iter(day.intervals.iter().map(|interval| interval.agents));
     assert_eq!(agents, [&[0; 18][..], &[3; 16], &[0; 14]].concat());
-    let link = fixture.context.links.forecasts.get().unwrap();
-    let needs = link.requirements(NOW_MS..NOW_MS + DAY_MS).await.unwrap();
+    let needs = fixture.requirements(NOW_MS..NOW_MS + DAY_MS).await.unwrap();
     assert!(needs[0].intervals.iter().all(|interval| interval.agents == 0));
     let noon = needs[0].deferred.iter().find(|work| work.wall_ms.start == NOW_MS).unwrap();
     assert_eq!((noon.wall_ms.end, noon.agent_seconds.round()), (NOW_MS + DAY_MS, 1_800.0));
@@ -351,11 +389,11 @@ async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
 
 #[tokio::test]
 async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
-    let fixture = Fixture::with_routing(MAIL_ROUTING);
+    let fixture = Fixture::with_routing(MAIL_ROUTING).await;
     fixture.edit_routing(|routing| routing.agents.values_mut().for_each(|ann| ann.capacity = 25));
-    fixture.tickets.0.lock().sla_reply_ms = Some(28_800_000);
+    fixture.set_reply_target(8 * 60).await;
     fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
-    for row in &mut fixture.history.demand.lock().rows {
+    for row in &mut fixture.demand.lock().rows {
         row.queue = "chat".to_owned();
     }
     fixture.record_mail(3);
@@ -366,9 +404,9 @@ async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
 
 #[tokio::test]
 async fn a_backlog_adds_agents_beside_the_chats_until_it_is_due() {
-    let fixture = Fixture::with_history(100);
+    let fixture = Fixture::with_history(100).await;
     fixture.record_mail(3);
-    fixture.history.demand.lock().rows[0].deferred_open = 3_000;
+    fixture.demand.lock().rows[0].deferred_open = 3_000;
     let today = fixture.day("").await;
     assert_eq!((today.deferred_only, today.backlog), (false, 3_000));
     assert_eq!(today.reply_within_s, Some(86_400.0));
@@ -381,15 +419,15 @@ async fn a_backlog_adds_agents_beside_the_chats_until_it_is_due() {
 
 #[tokio::test]
 async fn mail_has_the_target_of_its_tickets() {
-    let fixture = Fixture::with_routing(MAIL_ROUTING);
-    fixture.tickets.0.lock().sla_reply_ms = Some(3_600_000);
+    let fixture = Fixture::with_routing(MAIL_ROUTING).await;
+    fixture.set_reply_target(60).await;
     fixture.record_mail(6);
     assert_eq!(fixture.day("2027-04-14").await.reply_within_s, Some(3_600.0));
 }
 
 #[tokio::test]
 async fn replacement_without_rows_is_refused() {
-    let fixture = Fixture::with_history(100);
+    let fixture = Fixture::with_history(100).await;
     fixture.import("date,00:00,00:30\n2027-03-23,7,0\n", false).await.unwrap();
     for empty in ["", "\n", "time,contacts\n"] {
         assert_eq!(fixture.import(empty, true).await, Err(ErrorReason::FieldInvalid));
@@ -407,7 +445,7 @@ async fn agents_take_as_many_conversations_at_once_as_routing_gives_them() {
     );
     let calls = chats.replace("channel.web", "channel.voice").replace(r#""web""#, r#""voice""#);
     for (routing, expected) in [(&*chats, 4.0), (&*limited, 2.0), (&*mixed, 3.0), (&*calls, 1.0)] {
-        let fixture = Fixture::with_routing(routing);
+        let fixture = Fixture::with_routing(routing).await;
         fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
         assert_eq!(fixture.day("").await.staffing.unwrap().concurrency, Some(expected));
     }
@@ -416,16 +454,16 @@ async fn agents_take_as_many_conversations_at_once_as_routing_gives_them() {
 #[tokio::test]
 async fn calls_and_chats_count_toward_the_concurrency_by_their_handle_time() {
     let routing = format!("{}channel.voice = {{}}", MAIL_ROUTING.replace("8h", "20s"));
-    let fixture = Fixture::with_routing(&routing);
+    let fixture = Fixture::with_routing(&routing).await;
     fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
-    for (channel, handled) in [("web", 20.0), ("voice", 10.0), ("email", 500.0)] {
-        let row = MeasureRow {
-            names: vec![QUEUE.to_owned(), channel.to_owned()],
-            values: [("handled".to_owned(), handled), ("aht".to_owned(), 60.0)].into(),
-            ..MeasureRow::default()
-        };
-        fixture.history.rows.lock().push((vec![Dimension::Queue, Dimension::Channel], row));
-    }
+    let row = |(channel, handled): (&str, f64)| MeasureRow {
+        names: vec![QUEUE.to_owned(), channel.to_owned()],
+        values: [("handled".to_owned(), handled), ("aht".to_owned(), 60.0)].into(),
+        ..MeasureRow::default()
+    };
+    fixture
+        .service
+        .assume_handled([("web", 20.0), ("voice", 10.0), ("email", 500.0)].map(row).into());
 
     // The 30 minutes of conversations take 5 of an agent's for the chats, and 10 for the calls.
     assert_eq!(fixture.day("").await.staffing.unwrap().concurrency, Some(2.0));
@@ -433,7 +471,7 @@ async fn calls_and_chats_count_toward_the_concurrency_by_their_handle_time() {
 
 #[tokio::test(start_paused = true)]
 async fn imported_history_does_not_expire() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::start().await;
     fixture.start_runner();
     fixture.import("date,00:00,00:30\n2027-03-23,7,0\n", false).await.unwrap();
     fixture.pass(900 * DAY_MS).await;
@@ -442,7 +480,7 @@ async fn imported_history_does_not_expire() {
 
 #[tokio::test]
 async fn phone_line_of_another_queue_does_not_lower_the_concurrency() {
-    let fixture = Fixture::with_routing(SAMPLE_ROUTING);
+    let fixture = Fixture::with_routing(SAMPLE_ROUTING).await;
     fixture.edit_routing(|routing| routing.agents.values_mut().for_each(|it| it.capacity = 100));
     for (queue, expected) in [("travel-en", 4.0), ("account-en", 1.0)] {
         let request = v1::GetForecastRequest { queue: queue.to_owned(), ..Default::default() };

@@ -6,11 +6,12 @@
 use std::ops::Range;
 
 use erlang::{Capacity, StaffingModel, place_deferred, reply_windows};
-use kit::{DAY_MS, DeferredWork, IntervalNeed, QueueNeed};
+use kit::DAY_MS;
 
 use crate::forecasting::outlook::Outlook;
 use crate::forecasting::series::{self, SLOT_MS};
 use crate::forecasting::v1::{ForecastInterval, GetForecastResponse};
+use crate::forecasting::{DeferredWork, IntervalNeed, QueueNeed};
 
 /// How far a plan looks beyond both ends of a range, because work crosses them.
 const MARGIN_MS: u64 = 7 * DAY_MS;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use customers::CustomerRequests as _;
 use kit::{
-    Address, DataClass, Entity as _, RequestFacts, Stored, TrainingTask, Transaction,
-    agent_profile, not_allowed, principal,
+    Address, DataClass, Entity as _, RequestFacts, Stored, Transaction, agent_profile, not_allowed,
+    principal,
 };
 use ports::requests::errors::{field_invalid, not_found, permission_denied};
 use ports::requests::validate;
@@ -13,6 +14,7 @@ use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState, Principal, Refusal, Role, author};
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::coaching::TrainingTask;
 use crate::quality::Reviews;
 use crate::quality::model::{self, UNTOUCHED_MS};
 use crate::quality::stored::{EarlierSegments, StoredReview};
@@ -130,7 +132,7 @@ impl Reviews {
             ..Default::default()
         };
         let mut page = self.context.api.call_as_system(&request).await?;
-        self.context.links.tickets.get()?.add_replies(&mut page).await?;
+        self.tickets.add_replies(&mut page).await?;
         Ok(page)
     }
 
@@ -357,7 +359,7 @@ async fn assign_training(
         assigned_by: caller.name.clone(),
     };
     // The assignment is idempotent, so a retry after a failure below completes the link.
-    let training_id = service.context.links.coaching.get()?.assign(&task).await?;
+    let training_id = service.coaching.assign(&task).await?;
     let rule = |review: &mut QualityReview, _: &mut String| {
         review.training_id.clone_from(&training_id);
         Ok((None, ()))

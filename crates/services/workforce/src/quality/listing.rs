@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use kit::{
-    Entity as _, HistoryRows, Merged, Order, Quality, Scan, merged_page, principal, scan_below,
-};
+use kit::{Entity as _, Merged, Order, Scan, ServiceContext, merged_page, principal, scan_below};
 use ports::requests::limits::PageLimits;
 use proto_api::v1::{GetLayoutRequest, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use reports::HistoryRows;
 
 use crate::quality::Reviews;
 use crate::quality::model::{SUBMITTED, list_prefix};
@@ -28,32 +27,34 @@ kit::declare_handlers!(|service: &Arc<Reviews>, request, call| {
     v1::ListReviewsRequest => list(service, request, call).await,
 });
 
-impl Reviews {
-    /// Returns the home sites of the named cells, or their names if the layout cannot be read.
-    async fn home_sites(&self, cells: Vec<String>) -> Vec<String> {
-        if cells.is_empty() {
-            return cells;
-        }
-        let api = &self.context.api;
-        let layout = api.call_as_system_with_deadline(&GetLayoutRequest {}, LAYOUT_WAIT_MS);
-        let layout = layout.await.unwrap_or_default().cells;
-        let home = |cell: String| {
-            let found = layout.iter().find(|placement| placement.cell == cell);
-            found.map_or(cell, |placement| placement.home.clone())
-        };
-        Vec::from_iter(BTreeSet::from_iter(cells.into_iter().map(home)))
+/// Returns the home sites of the named cells, or their names if the layout cannot be read.
+async fn home_sites(context: &ServiceContext, cells: Vec<String>) -> Vec<String> {
+    if cells.is_empty() {
+        return cells;
     }
+    let api = &context.api;
+    let layout = api.call_as_system_with_deadline(&GetLayoutRequest {}, LAYOUT_WAIT_MS);
+    let layout = layout.await.unwrap_or_default().cells;
+    let home = |cell: String| {
+        let found = layout.iter().find(|placement| placement.cell == cell);
+        found.map_or(cell, |placement| placement.home.clone())
+    };
+    Vec::from_iter(BTreeSet::from_iter(cells.into_iter().map(home)))
+}
 
-    /// Returns the agent and the score of each review of a scan.
-    async fn scores(&self, cell: u32, scan: Scan) -> Result<Vec<(String, f64)>, Refusal> {
-        let mut pages = self.context.store.pages(cell, scan);
-        let mut scores = Vec::new();
-        while let Some(page) = pages.next_page::<StoredReview>().await? {
-            let reviews = page.into_iter().filter_map(|stored| stored.value.review);
-            scores.extend(reviews.map(|review| (review.agent, review.score.unwrap_or_default())));
-        }
-        Ok(scores)
+/// Returns the agent and the score of each review of a scan.
+async fn scores(
+    context: &ServiceContext,
+    cell: u32,
+    scan: Scan,
+) -> Result<Vec<(String, f64)>, Refusal> {
+    let mut pages = context.store.pages(cell, scan);
+    let mut scores = Vec::new();
+    while let Some(page) = pages.next_page::<StoredReview>().await? {
+        let reviews = page.into_iter().filter_map(|stored| stored.value.review);
+        scores.extend(reviews.map(|review| (review.agent, review.score.unwrap_or_default())));
     }
+    Ok(scores)
 }
 
 async fn list(
@@ -106,30 +107,29 @@ async fn list(
     Ok(v1::ListReviewsResponse { reviews, next_page_token, missing_cells })
 }
 
-#[async_trait::async_trait]
-impl Quality for Reviews {
-    async fn agent_scores(
-        &self,
-        wall_ms: Range<u64>,
-    ) -> Result<HistoryRows<(String, f64)>, Refusal> {
-        let key = |wall_ms: u64| format!("{SUBMITTED}{:013}", wall_ms.min(WALL_MS_MAX));
-        let scan = Scan {
-            start: key(wall_ms.start),
-            end: key(wall_ms.end.max(wall_ms.start)),
-            ..Scan::prefix(StoredReview::KIND, Order::IndexKey, SUBMITTED)
-        };
-        let answers = self.context.store.ask_cells(|cell| self.scores(cell, scan.clone())).await;
-        let missing_sites = self.home_sites(answers.missing_cells).await;
-        let mut totals = BTreeMap::<String, (f64, f64)>::new();
-        for (agent, score) in answers.found.into_iter().flatten() {
-            let total = totals.entry(agent).or_default();
-            *total = (total.0 + score, total.1 + 1.0);
-        }
-        let mean = |(agent, (sum, count)): (String, (f64, f64))| (agent, sum / count);
-        Ok(HistoryRows {
-            rows: totals.into_iter().map(mean).collect(),
-            missing_sites,
-            has_sample: false,
-        })
+/// Returns each reviewed agent's mean score, from 0 to 1, over the reviews that were submitted
+/// in the range. Calibrations do not count.
+pub(crate) async fn agent_scores(
+    context: &ServiceContext,
+    wall_ms: Range<u64>,
+) -> Result<HistoryRows<(String, f64)>, Refusal> {
+    let key = |wall_ms: u64| format!("{SUBMITTED}{:013}", wall_ms.min(WALL_MS_MAX));
+    let scan = Scan {
+        start: key(wall_ms.start),
+        end: key(wall_ms.end.max(wall_ms.start)),
+        ..Scan::prefix(StoredReview::KIND, Order::IndexKey, SUBMITTED)
+    };
+    let answers = context.store.ask_cells(|cell| scores(context, cell, scan.clone())).await;
+    let missing_sites = home_sites(context, answers.missing_cells).await;
+    let mut totals = BTreeMap::<String, (f64, f64)>::new();
+    for (agent, score) in answers.found.into_iter().flatten() {
+        let total = totals.entry(agent).or_default();
+        *total = (total.0 + score, total.1 + 1.0);
     }
+    let mean = |(agent, (sum, count)): (String, (f64, f64))| (agent, sum / count);
+    Ok(HistoryRows {
+        rows: totals.into_iter().map(mean).collect(),
+        missing_sites,
+        has_sample: false,
+    })
 }

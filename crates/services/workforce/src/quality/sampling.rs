@@ -144,7 +144,7 @@ impl Worker for Reviews {
         let queue = if is_earlier { earlier.queue.as_str() } else { fact("queue") };
         let wait_ms = earlier.wait_ms.max(live_wait_ms(event));
         let context = &self.context;
-        let is_new_agent = context.links.coaching.get()?.is_new_agent(agent);
+        let is_new_agent = self.coaching.is_new_agent(agent);
         let draw = draw(&context.cluster_id, id);
         let selected = select(&settings, event, draw, is_new_agent, wait_ms);
         let Some((reason, backlog_max)) = selected else {

@@ -1,17 +1,18 @@
-//! Tests of `QualityService`, with a fake engine and fake coaching.
+//! Tests of `QualityService`, with a fake engine.
 
 use std::future::ready;
-use std::sync::Arc;
 
+use kit::agent_plans::AgentDevelopment;
 use kit::redaction::Secrets;
-use kit::testing::{FixedStaff, MemoryTickets, put_with_former_period, set_retention};
-use kit::{Address, Coaching, DAY_MS, DataSubject, Redaction, Retention, TrainingTask};
+use kit::testing::{FixedStaff, put_with_former_period, set_retention};
+use kit::{Address, DAY_MS, DataSubject, Redaction, Retention, Transaction};
 use ports::RecordReplica as _;
 use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
-use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
+use proto_api::v1::{self as api, ErrorReason, Principal, Role};
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node};
 
+use crate::fixture_test;
 use crate::quality::stored::StoredReview;
 use crate::quality::v1::ReviewAnswer::{self, No, Partly, Yes};
 use crate::quality::v1::{self, QualityReview, QualitySettings, ReviewReason, ReviewState};
@@ -83,23 +84,6 @@ fn engine(handlers: &mut Handlers<()>) {
     });
 }
 
-struct FakeCoaching;
-
-#[async_trait::async_trait]
-impl Coaching for FakeCoaching {
-    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
-        Ok(format!("{} for {}", task.id, task.agent))
-    }
-
-    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
-        Ok(Vec::new())
-    }
-
-    fn is_new_agent(&self, agent: &str) -> bool {
-        agent == "ben"
-    }
-}
-
 struct Fixture {
     node: TestNode,
 }
@@ -138,12 +122,21 @@ fn response(appeal: Option<&str>) -> v1::RespondToReviewRequest {
 }
 
 impl Fixture {
+    /// Starts the service. The agent `ben` is new.
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.clock.advance_ms(DAY_MS);
-        provide!(node, Arc::new(FakeCoaching), [coaching]);
-        provide!(node, Arc::<MemoryTickets>::default(), [tickets]);
-        crate::quality::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let mut writes = Transaction::default();
+        writes.put(&AgentDevelopment {
+            agent: "ben".to_owned(),
+            concurrent_until_wall_ms: node.context.now_ms() + 90 * DAY_MS,
+            ..Default::default()
+        });
+        node.memory.groups[0].commit(writes);
+
+        let deps = fixture_test::deps(&mut node, STAFF);
+        let coaching = fixture_test::coaching(&mut node, &deps);
+        crate::quality::register(&node.context, &mut node.registry, &deps, coaching);
         node.serve_engine(&[engine], ());
         node.start_runner();
         Self { node }
@@ -220,8 +213,7 @@ impl Fixture {
     }
 
     async fn scores(&self) -> Vec<(String, f64)> {
-        let link = self.context.links.quality.get().unwrap().unwrap();
-        link.agent_scores(0..u64::MAX).await.unwrap().rows
+        crate::quality::agent_scores(&self.context, 0..u64::MAX).await.unwrap().rows
     }
 }
 
@@ -497,8 +489,10 @@ async fn list_names_a_missing_cell_and_scores_name_its_site() {
     let listed = listed.await.unwrap();
     assert_eq!(listed.reviews.len(), 1);
     assert_eq!(listed.missing_cells, ["c2"]);
-    let link = fixture.context.links.quality.get().unwrap().unwrap();
-    assert_eq!(link.agent_scores(0..u64::MAX).await.unwrap().missing_sites, ["sha"]);
+    assert_eq!(
+        crate::quality::agent_scores(&fixture.context, 0..u64::MAX).await.unwrap().missing_sites,
+        ["sha"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -516,16 +510,25 @@ async fn residency_hides_a_review_from_the_supervisors_of_other_sites() {
 async fn submitted_review_leads_to_training() {
     let fixture = Fixture::start();
     fixture.create(ID, false).await.unwrap();
-    let request =
-        v1::AssignReviewTrainingRequest { review_id: ID.to_owned(), ..Default::default() };
+    let request = v1::AssignReviewTrainingRequest {
+        review_id: ID.to_owned(),
+        title: "Greet by name".to_owned(),
+        minutes: 30,
+        ..Default::default()
+    };
     let early = fixture.refusal("sue", request.clone()).await;
     assert_eq!(early, ErrorReason::NotAllowed);
     fixture.submit(ID, No).await;
     let foreign = fixture.refusal("sue/fra", request.clone()).await;
     assert_eq!(foreign, ErrorReason::PermissionDenied);
+    fixture.edit_routing(|routing| {
+        let profile = routing.agents.values().next().unwrap().clone();
+        routing.agents.insert("ada".parse().unwrap(), profile);
+    });
     fixture.call("sue", request).await.unwrap();
     let training_id = fixture.review("ada", ID).await.training_id;
-    assert_eq!(training_id, "review-c1-7 for ada");
+    let task = crate::coaching::open_training(&fixture.context).unwrap().remove(0);
+    assert_eq!([&*training_id, &*task.id, &*task.agent], ["review-c1-7", "review-c1-7", "ada"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -557,7 +560,7 @@ async fn reviews_are_exported_and_erased_with_their_customer() {
         identity: Address { account, customer },
         conversation_ids: vec!["c2-1".to_owned()],
     };
-    let link = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let link = fixture.context.extensions.personal_data.lock()[0].upgrade().unwrap();
     let exported = link.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["feedback"][0]["summary"], "Ann was waiting");
     let secrets = Secrets::new(&["Ann".to_owned()]);

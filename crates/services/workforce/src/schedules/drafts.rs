@@ -6,12 +6,13 @@ use std::sync::Arc;
 use jiff::Span;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
-use kit::{CONTROL_GROUP, Entity as _, MINUTE_MS, QueueNeed, Transaction, not_allowed};
+use kit::{CONTROL_GROUP, Entity as _, MINUTE_MS, Transaction, not_allowed};
 use ports::requests::errors::{field_invalid, not_found, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use types::routing_config::AgentProfile;
 
+use crate::forecasting::QueueNeed;
 use crate::schedules::Workforce;
 use crate::schedules::model::{Week, instant, local_time};
 use crate::schedules::planning::{self, Board, from_planner};

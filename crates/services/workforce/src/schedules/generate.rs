@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use kit::{
-    CONTROL_GROUP, DAY_MS, Job, Next, QueueNeed, Registry, RetryPolicy, Stored, Transaction,
-    not_allowed,
+    CONTROL_GROUP, DAY_MS, Job, Next, Registry, RetryPolicy, Stored, Transaction, not_allowed,
 };
 use ports::requests::errors::{internal, is_transient, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
@@ -17,6 +16,7 @@ use shift_planner::{Plan, Problem, Training};
 use tokio::sync::Semaphore;
 use types::routing_config::AgentProfile;
 
+use crate::forecasting::QueueNeed;
 use crate::schedules::Workforce;
 use crate::schedules::drafts::require_replaceable;
 use crate::schedules::model::Week;
@@ -145,7 +145,7 @@ impl Generator {
             return Err(not_allowed(message));
         }
         let mut problem = problem(&board, &needs);
-        for task in service.context.links.coaching.get()?.open_training()? {
+        for task in crate::coaching::open_training(&service.context)? {
             let Some(index) = agents.iter().position(|(id, _)| *id == task.agent) else {
                 continue;
             };

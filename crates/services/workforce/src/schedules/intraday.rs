@@ -26,7 +26,7 @@ mod time_off;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kit::{HOUR_MS, Registry, Schedules, TrainingCopies, is_unlimited};
+use kit::{HOUR_MS, Registry, is_unlimited};
 use ports::requests::errors::{field_invalid, permission_denied};
 use proto_api::v1::{Principal, Refusal, Role};
 use types::routing_config::AgentProfile;
@@ -34,12 +34,8 @@ use types::routing_config::AgentProfile;
 use crate::schedules::setup::{Setup, describe};
 use crate::schedules::{Workforce, v1};
 
-/// Adds the calendar feeds and the [`Schedules`] and [`TrainingCopies`] hooks to a node.
+/// Adds the calendar feeds to a node.
 pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
-    let schedules: Arc<dyn Schedules> = service.clone();
-    service.context.links.schedules.set(&schedules);
-    let training_copies: Arc<dyn TrainingCopies> = service.clone();
-    service.context.links.training_copies.set(&training_copies);
     registry.routes.push(calendar::router(service.clone()));
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use kit::{CONTROL_GROUP, Entity, HOUR_MS, Order, QueueNeed, Scan, Stored, Transaction};
+use kit::{CONTROL_GROUP, Entity, HOUR_MS, Order, Scan, Stored, Transaction};
 use proto_api::v1::Refusal;
 use shift_planner::{
     Activity, ActivityKind, Agent, BreakRule, DeferredWork, HISTORY_WEEKS, INTERVAL_MS, Problem,
@@ -11,6 +11,7 @@ use shift_planner::{
 };
 use types::routing_config::AgentProfile;
 
+use crate::forecasting::QueueNeed;
 use crate::schedules::Workforce;
 use crate::schedules::model::{Week, time_off_prefix};
 use crate::schedules::setup::{Setup, is_generated};
@@ -114,7 +115,7 @@ impl Workforce {
         let all = all.unwrap_or_default();
         let end = (all.end + 12 * HOUR_MS).next_multiple_of(INTERVAL_MS);
         let range = all.start - all.start % INTERVAL_MS..end;
-        let mut needs = self.context.links.forecasts.get()?.requirements(range).await?;
+        let mut needs = self.forecaster.requirements(range).await?;
         needs.retain(|need| setup.config.queues.keys().any(|queue| queue.as_str() == need.queue));
         Ok(needs)
     }

@@ -5,12 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use kit::{CONTROL_GROUP, HOUR_MS, MINUTE_MS, QueueNeed, allows};
+use kit::{CONTROL_GROUP, HOUR_MS, MINUTE_MS, allows};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use shift_planner::{Gap, GapCause, INTERVAL_MS, QueueCoverage};
 use types::routing_config::{AgentProfile, Pool};
 
+use crate::forecasting::QueueNeed;
 use crate::schedules::Workforce;
 use crate::schedules::drafts::OVERTIME_MINUTES_MAX;
 use crate::schedules::model::{Week, local_time};

@@ -1,22 +1,22 @@
-//! Tests of `ScheduleService`, with a fake forecast.
+//! Tests of `ScheduleService`, on a forecast from exact history.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit::agent_plans::AgentDuty;
 use kit::testing::FixedStaff;
-use kit::{
-    Coaching, DAY_MS, Forecasts, HOUR_MS, IntervalNeed, QueueNeed, TrainingTask, Transaction,
-};
+use kit::{DAY_MS, HOUR_MS, Transaction};
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use service_testkit::{TestNode, deref_to_node, provide};
+use proto_api::v1::{ErrorReason, Principal, Role};
+use reports::{HistoryRows, QueueDemand};
+use service_testkit::{TestNode, deref_to_node};
 use shift_planner::INTERVAL_MS;
 
+use crate::coaching::v1::{TrainingAssignment, TrainingState};
+use crate::fixture_test;
 use crate::schedules::Workforce;
 use crate::schedules::published::ShiftChange;
-use crate::schedules::stored::ApprovedTimeOff;
+use crate::schedules::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
 use crate::schedules::v1::{self, ScheduleFixKind, ScheduleGenerationState, ShiftActivityKind};
 
 const WEEK: &str = "2027-01-18";
@@ -35,46 +35,52 @@ agent.ben = { name = "Ben", site = "fra", languages = { en = 5 } }
 agent.cai = { name = "Cai", site = "sha", languages = { en = 1 } }
 "#;
 
-/// One agent is needed from 08:00 to 12:00 UTC on every day. Ann has a course to take.
-struct World;
-
-#[async_trait::async_trait]
-impl Forecasts for World {
-    async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
-        let intervals = wall_ms.step_by(INTERVAL_MS as usize).map(|start_wall_ms| {
-            let agents = u32::from((8..12).contains(&(start_wall_ms % DAY_MS / HOUR_MS)));
-            IntervalNeed { start_wall_ms, contacts: f64::from(agents), handle_s: 120.0, agents }
-        });
-        Ok(vec![QueueNeed {
-            queue: "help".to_owned(),
-            intervals: intervals.collect(),
-            ..QueueNeed::default()
-        }])
-    }
+/// Returns four weeks in which one agent is needed from 08:00 to 12:00 UTC on every day.
+fn demand(now_ms: u64) -> HistoryRows<QueueDemand> {
+    let starts = (now_ms - 28 * DAY_MS..now_ms).step_by(INTERVAL_MS as usize);
+    let busy = starts.filter(|start_ms| (8..12).contains(&(start_ms % DAY_MS / HOUR_MS)));
+    let row = |start_wall_ms| QueueDemand {
+        queue: "help".to_owned(),
+        start_wall_ms,
+        offered: 1,
+        answered: 1,
+        handle_ms: 120_000,
+        ..QueueDemand::default()
+    };
+    HistoryRows { rows: busy.map(row).collect(), ..HistoryRows::default() }
 }
 
-#[async_trait::async_trait]
-impl Coaching for World {
-    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
-        Ok(task.id.clone())
-    }
+/// Publishes a shift with a training for each title.
+pub(crate) fn place_training(node: &TestNode, agent: &str, titles: &[&str]) {
+    let training = |title: &&str| v1::ShiftActivity {
+        kind: ShiftActivityKind::Training.into(),
+        title: (*title).to_owned(),
+        ..Default::default()
+    };
+    let shift = v1::ScheduledShift {
+        activities: titles.iter().map(training).collect(),
+        ..Default::default()
+    };
+    let mut writes = Transaction::default();
+    writes.put(&AgentWeek {
+        week: WEEK.to_owned(),
+        agent: agent.to_owned(),
+        published: Some(ShiftList { shifts: vec![shift] }),
+        ..Default::default()
+    });
+    node.memory.groups[0].commit(writes);
+}
 
-    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
-        Ok(vec![TrainingTask {
-            agent: "ann".to_owned(),
-            title: "Refunds".to_owned(),
-            minutes: 30,
-            ..TrainingTask::default()
-        }])
-    }
-
-    fn is_new_agent(&self, _: &str) -> bool {
-        false
-    }
+/// Returns the titles from [`place_training`], as they are now.
+pub(crate) fn placed_training(node: &TestNode) -> Vec<String> {
+    let week = node.context.store.local_control().all::<AgentWeek>().unwrap().remove(0).value;
+    let activities = week.published.unwrap().shifts.remove(0).activities;
+    activities.into_iter().map(|activity| activity.title).collect()
 }
 
 struct Fixture {
     node: TestNode,
+    service: Arc<Workforce>,
     caller: Principal,
 }
 
@@ -82,13 +88,28 @@ deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts the service three days before `WEEK`, with additions to the routing configuration.
+    /// Ann has a course to take.
     fn start(more: &str) -> Self {
         let mut node = TestNode::with_routing(&format!("{ROUTING}{more}"));
         node.clock.set_ms(MONDAY_MS - 3 * DAY_MS);
-        provide!(node, Arc::new(World), [forecasts, coaching]);
-        crate::schedules::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        let mut writes = Transaction::default();
+        writes.put(&TrainingAssignment {
+            training_id: "1".to_owned(),
+            agent: "ann".to_owned(),
+            title: "Refunds".to_owned(),
+            minutes: 30,
+            state: TrainingState::Open.into(),
+            ..Default::default()
+        });
+        node.memory.groups[0].commit(writes);
+
+        let deps = fixture_test::deps(&mut node, STAFF);
+        let forecaster = fixture_test::forecaster(&mut node, &deps);
+        forecaster.assume_demand("help", demand(node.context.now_ms()));
+        let service =
+            crate::schedules::register(&node.context, &mut node.registry, &deps, forecaster);
         node.start_runner();
-        Self { node, caller: STAFF.principal("root") }
+        Self { node, service, caller: STAFF.principal("root") }
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
@@ -159,10 +180,6 @@ impl Fixture {
         let all = self.context.store.local_control().all::<AgentDuty>().unwrap();
         all.into_iter().map(|duty| (duty.value.agent, duty.value.shifts.len())).collect()
     }
-
-    fn service(&self) -> Workforce {
-        Workforce { context: self.context.clone(), staff: Arc::new(STAFF) }
-    }
 }
 
 fn shifts(row: &v1::RosterRow) -> impl Iterator<Item = &v1::ScheduledShift> {
@@ -211,8 +228,7 @@ async fn new_title_of_training_replaces_that_in_the_agents_own_shifts() {
     fixture.publish(false).await.unwrap();
     let retitle = async |agent: &str| {
         let titles = [((agent.to_owned(), "Refunds".to_owned()), "Review of c2-1".to_owned())];
-        let copies = fixture.context.links.training_copies.get().unwrap().unwrap();
-        copies.retitle_training(&titles.into()).await.unwrap();
+        fixture.service.retitle_training(&titles.into()).await.unwrap();
         format!("{:?}", fixture.get(WEEK).await)
     };
 
@@ -366,7 +382,7 @@ async fn change_to_a_published_shift_survives_the_next_publication() {
     fixture.set("ann", 0, "early").await;
     fixture.publish(false).await.unwrap();
     fixture.set("ann", 3, "early").await;
-    let service = fixture.service();
+    let service = &fixture.service;
     let mut writes = Transaction::default();
     let published = service.published(MONDAY_MS..MONDAY_MS + DAY_MS, Some("ann")).await;
     let change = ShiftChange {
@@ -387,7 +403,7 @@ async fn full_week_of_600_agents_is_published_in_one_transaction() {
     let names: Vec<_> = (0..600).map(|n| format!("frankfurt-agent-{n}")).collect();
     let agent = |name: &String| format!("agent.{name} = {{ name = \"A\", site = \"fra\" }}\n");
     let fixture = Fixture::start(&names.iter().map(agent).collect::<String>());
-    let service = fixture.service();
+    let service = &fixture.service;
     let mut writes = Transaction::default();
     let setup = service.setup().await.unwrap();
     let week = crate::schedules::model::Week::parse("", WEEK).unwrap();

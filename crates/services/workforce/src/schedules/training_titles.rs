@@ -1,11 +1,16 @@
 //! Replaces the titles of training in every record that has a copy.
 
-use kit::{CONTROL_GROUP, Entity, TrainingCopies, TrainingTitles, Transaction, contended};
+use std::collections::BTreeMap;
+
+use kit::{CONTROL_GROUP, Entity, Transaction, contended};
 use proto_api::v1::Refusal;
 
 use crate::schedules::Workforce;
 use crate::schedules::stored::{AgentWeek, GenerationJob, RequestRecord};
 use crate::schedules::v1::{ScheduledShift, ShiftActivityKind};
+
+/// New titles of training, by the agent and the earlier title.
+pub(crate) type TrainingTitles = BTreeMap<(String, String), String>;
 
 fn retitle<'a>(
     titles: &TrainingTitles,
@@ -20,9 +25,9 @@ fn retitle<'a>(
     }
 }
 
-#[async_trait::async_trait]
-impl TrainingCopies for Workforce {
-    async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
+impl Workforce {
+    /// Replaces the titles of training wherever the schedules have a copy.
+    pub(crate) async fn retitle_training(&self, titles: &TrainingTitles) -> Result<(), Refusal> {
         self.change_all(|week: &mut AgentWeek| {
             let lists = week.published.iter_mut().chain(&mut week.draft);
             retitle(titles, &week.agent, lists.flat_map(|list| &mut list.shifts));
@@ -48,9 +53,7 @@ impl TrainingCopies for Workforce {
         })
         .await
     }
-}
 
-impl Workforce {
     /// Applies `change` to all records of a kind, and writes those that it changes.
     async fn change_all<E: Entity + Clone + PartialEq>(
         &self,

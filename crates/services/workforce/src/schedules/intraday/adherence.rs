@@ -7,9 +7,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use kit::{HOUR_MS, HistoryRows, MINUTE_MS, Schedules, StatusPeriod, principal};
+use kit::{HOUR_MS, MINUTE_MS, principal};
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use reports::{HistoryRows, StatusPeriod};
 
 use super::periods::Periods;
 use crate::schedules::Workforce;
@@ -78,17 +79,19 @@ impl Presence {
     }
 }
 
-#[async_trait::async_trait]
-impl Schedules for Workforce {
-    async fn adherence(&self, wall_ms: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
+impl Workforce {
+    /// Returns the adherence, from 0 to 1, of each agent who was scheduled in up to 35 days.
+    pub(crate) async fn adherence(
+        &self,
+        wall_ms: Range<u64>,
+    ) -> Result<Vec<(String, f64)>, Refusal> {
         let wall_ms = wall_ms.start..wall_ms.end.min(self.context.now_ms());
         if wall_ms.is_empty() {
             return Ok(Vec::new());
         }
         self.require_shifts_from(wall_ms.start)?;
         let setup = self.setup().await?;
-        let history = self.context.links.history.get()?;
-        let history = history.statuses(None, wall_ms.clone()).await?;
+        let history = self.reporting.statuses(None, wall_ms.clone()).await?;
         let published = self.published(wall_ms.clone(), None).await?;
         let rows = published.into_iter().filter_map(|(agent, shifts)| {
             let site = setup.profile(&agent).map_or("", |profile| profile.site.as_str());
@@ -121,8 +124,7 @@ async fn live(
     let from_ms = now_ms.saturating_sub(DAY_MS_MAX);
     let end_ms = now_ms + 1;
     let published = service.published(from_ms..now_ms + DAY_MS_MAX, only).await?;
-    let history = service.context.links.history.get()?;
-    let history = history.statuses(only, from_ms..end_ms).await?;
+    let history = service.reporting.statuses(only, from_ms..end_ms).await?;
     let rows = visible.into_iter().filter_map(|(agent, profile)| {
         let shifts = published.get(agent)?;
         let zone = setup.zone(&profile.site);

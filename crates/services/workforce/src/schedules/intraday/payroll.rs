@@ -10,10 +10,11 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Span};
 use kit::wording::spreadsheet::escape_formula;
-use kit::{DAY_MS, HOUR_MS, StatusPeriod, principal};
+use kit::{DAY_MS, HOUR_MS, principal};
 use ports::requests::errors::{field_invalid, internal};
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use reports::StatusPeriod;
 
 use super::adherence::Presence;
 use super::periods::Periods;
@@ -189,8 +190,7 @@ async fn export(
     service.require_shifts_from(wall_ms.start)?;
     let weeks = service.published_weeks(&wall_ms, None).await?;
     let night_hours = service.nights().await?;
-    let history = service.context.links.history.get()?;
-    let history = history.statuses(None, wall_ms).await?;
+    let history = service.reporting.statuses(None, wall_ms).await?;
 
     let agents = Worked::by_agent(&weeks, &history.rows).into_iter();
     let agents = agents.map(|(agent, worked)| worked.describe(&setup, agent)).filter(|agent| {

@@ -1,4 +1,4 @@
-//! Tests of `IntradayService` and of the calendar feed, with a fake history of statuses.
+//! Tests of `IntradayService` and of the calendar feed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,15 +6,14 @@ use std::sync::Arc;
 use axum::extract::{Path, State as Shared};
 use kit::agent_plans::AgentDuty;
 use kit::testing::{FixedStaff, put_with_former_period, set_retention};
-use kit::{
-    CONTROL_GROUP, DAY_MS, HOUR_MS, HistoryRows, MINUTE_MS, Retention, StatusPeriod, Transaction,
-};
+use kit::{CONTROL_GROUP, DAY_MS, HOUR_MS, MINUTE_MS, Retention, Transaction};
 use platform::WallClock as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use records::Record;
-use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide};
+use service_testkit::{TestNode, deref_to_node};
 
+use crate::fixture_test;
 use crate::schedules::Workforce;
 use crate::schedules::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
 use crate::schedules::v1::{
@@ -82,17 +81,15 @@ fn swap(colleague: &str, give_ms: u64, take_ms: u64) -> v1::CreateShiftRequestRe
 }
 
 /// Ann is 24 minutes late on Monday, pauses for 4 minutes, takes her break and stays an hour longer.
-fn statuses(missing_sites: &[&str]) -> HistoryRows<StatusPeriod> {
-    let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
-    let rows = times.windows(2).enumerate().map(|(index, pair)| StatusPeriod {
-        agent: "ann".to_owned(),
-        site: "fra".to_owned(),
-        wall_ms: pair[0]..pair[1],
-        is_ready: index % 2 == 0,
-    });
-    let missing_sites = missing_sites.iter().map(ToString::to_string).collect();
-    HistoryRows { rows: rows.collect(), missing_sites, has_sample: false }
-}
+/// The times are minutes after 08:00.
+const STATUSES: [(u64, &str); 6] = [
+    (24, "ready"),
+    (60, "not_ready"),
+    (64, "ready"),
+    (240, "not_ready"),
+    (300, "ready"),
+    (540, "offline"),
+];
 
 struct Fixture {
     node: TestNode,
@@ -102,13 +99,10 @@ struct Fixture {
 deref_to_node!(Fixture);
 
 impl Fixture {
-    /// Starts at the beginning of a published week. The statuses of `missing_sites` are unknown.
-    async fn start(missing_sites: &[&str]) -> Self {
+    /// Starts at the beginning of a published week.
+    async fn start() -> Self {
         let mut node = TestNode::with_routing(ROUTING);
         node.clock.set_ms(at(0, 0));
-        let history = Arc::<MemoryHistory>::default();
-        *history.statuses.lock() = statuses(missing_sites);
-        provide!(node, history, [history]);
         let mut writes = Transaction::default();
         for (agent, shifts) in [
             ("ann", vec![shift(0, 8), shift(1, 8), shift(2, 8)]),
@@ -123,13 +117,28 @@ impl Fixture {
             });
         }
         node.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
-        let service = Arc::new(Workforce { context: node.context.clone(), staff: Arc::new(STAFF) });
-        crate::schedules::serve(&service, &mut node.registry);
+        let deps = fixture_test::deps(&mut node, STAFF);
+        let forecaster = fixture_test::forecaster(&mut node, &deps);
+        let service =
+            crate::schedules::register(&node.context, &mut node.registry, &deps, forecaster);
         Self { node, service }
     }
 
     fn advance_to(&self, wall_ms: u64) {
         self.clock.advance_ms(wall_ms - self.clock.now_ms());
+    }
+
+    /// Like [`Self::advance_to`], and records those of [`STATUSES`] that Ann takes on the way.
+    async fn work_until(&self, wall_ms: u64) {
+        for (minutes, status) in STATUSES {
+            let change_ms = at(0, 8) + minutes * MINUTE_MS;
+            if self.clock.now_ms() < change_ms && change_ms <= wall_ms {
+                self.advance_to(change_ms);
+                self.append_event(1, "agent.status_changed", "ann", &[("status", status)]);
+                self.pass(0).await;
+            }
+        }
+        self.advance_to(wall_ms);
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
@@ -212,7 +221,7 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, Refusal>, reason: ErrorR
 
 #[tokio::test]
 async fn approved_time_off_is_cut_out_of_the_shift() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let wanted = request(Kind::TimeOff, &[], at(1, 10)..at(1, 12));
     let id = fixture.create("ann", wanted.clone()).await.unwrap();
     assert_refused(fixture.create("ann", wanted).await, ErrorReason::NotAllowed, "already");
@@ -240,7 +249,7 @@ async fn time_off_with_times_leaves_no_piece_of_a_night_that_starts_on_a_day_off
         (at(3, 18)..at(4, 0), None),
         (at(3, 22)..at(4, 1), Some(at(4, 1)..at(4, 6))),
     ] {
-        let fixture = Fixture::start(&[]).await;
+        let fixture = Fixture::start().await;
         let id = fixture.create("ben", request(Kind::TimeOff, &[], off)).await.unwrap();
         fixture.answer("sue", &id, Action::Approve).await.unwrap();
         let left = fixture.service.shifts_of("ben", at(2, 0)..at(7, 0)).await.unwrap();
@@ -250,7 +259,7 @@ async fn time_off_with_times_leaves_no_piece_of_a_night_that_starts_on_a_day_off
 
 #[tokio::test]
 async fn canceled_time_off_gives_back_the_shifts_that_fit_and_names_the_others() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let id = fixture.create("ann", days_off("2027-01-19", "2027-01-20")).await.unwrap();
     fixture.answer("sue", &id, Action::Approve).await.unwrap();
     let late = fixture.create("sue", request(Kind::Overtime, &["ann"], at(0, 16)..at(0, 22))).await;
@@ -281,7 +290,7 @@ async fn a_day_off_removes_the_whole_shifts_that_start_on_that_local_day() {
         ("ben", &nights, request(Kind::TimeOff, &[], at(2, 0)..at(3, 0))),
         ("wei", &mornings, days_off("2027-01-20", "2027-01-20")),
     ] {
-        let fixture = Fixture::start(&[]).await;
+        let fixture = Fixture::start().await;
         let mut writes = Transaction::default();
         writes.put(&AgentWeek {
             week: "2027-01-18".to_owned(),
@@ -300,14 +309,14 @@ async fn a_day_off_removes_the_whole_shifts_that_start_on_that_local_day() {
 
 #[tokio::test]
 async fn a_day_off_is_as_long_as_its_local_day() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let created = fixture.call("ann", days_off("2027-03-28", "")).await.unwrap().request.unwrap();
     assert_eq!((created.start_wall_ms, created.end_wall_ms), (at(69, 0), at(69, 23)));
 }
 
 #[tokio::test]
 async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let id = fixture.create("ann", swap("ben", at(1, 8), at(1, 9))).await.unwrap();
     assert_refused(
         fixture.answer("sue", &id, Action::Approve).await,
@@ -327,7 +336,7 @@ async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
 
 #[tokio::test]
 async fn a_swap_is_checked_again_at_approval() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let id = fixture.create("ann", swap("ben", at(2, 8), 0)).await.unwrap();
     fixture.answer("ben", &id, Action::Accept).await.unwrap();
     let late = fixture.create("sue", request(Kind::Overtime, &["ben"], at(1, 17)..at(1, 22))).await;
@@ -356,7 +365,7 @@ async fn a_swap_is_checked_again_at_approval() {
 
 #[tokio::test]
 async fn a_swap_needs_a_colleague_with_the_skills() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     assert_refused(
         fixture.create("ann", swap("cai", at(1, 8), 0)).await,
         ErrorReason::NotAllowed,
@@ -368,7 +377,7 @@ async fn a_swap_needs_a_colleague_with_the_skills() {
 
 #[tokio::test]
 async fn the_first_agent_to_accept_within_the_rules_gets_the_overtime() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let offer = request(Kind::Overtime, &["ann", "ben", "cai"], at(1, 17)..at(1, 22));
     let id = fixture.create("sue", offer).await.unwrap();
     assert_eq!(fixture.list("cai").await.requests[0].recipients.len(), 1);
@@ -392,7 +401,7 @@ async fn the_first_agent_to_accept_within_the_rules_gets_the_overtime() {
 
 #[tokio::test]
 async fn an_offer_is_declined_once_everyone_has_declined() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let offer = request(Kind::Overtime, &["ann", "ben"], at(5, 9)..at(5, 11));
     let id = fixture.create("sue", offer).await.unwrap();
     assert_eq!(fixture.answer("ann", &id, Action::Decline).await, Ok(State::Offered));
@@ -401,7 +410,7 @@ async fn an_offer_is_declined_once_everyone_has_declined() {
 
 #[tokio::test]
 async fn only_reserve_agents_are_called_in() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let start_wall_ms = at(0, 0) - HOUR_MS;
     let end_wall_ms = at(0, 2);
     let listed =
@@ -435,7 +444,7 @@ async fn only_reserve_agents_are_called_in() {
 
 #[tokio::test]
 async fn callers_reach_only_their_own_agents() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let mut off = request(Kind::TimeOff, &[], at(1, 0)..at(2, 0));
     off.agent = "ann".to_owned();
     assert_refused(fixture.create("ben", off.clone()).await, ErrorReason::PermissionDenied, "");
@@ -453,7 +462,7 @@ async fn callers_reach_only_their_own_agents() {
 
 #[tokio::test]
 async fn malformed_requests_are_refused() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     for invalid in [
         request(Kind::Unspecified, &[], at(1, 0)..at(2, 0)),
         request(Kind::TimeOff, &[], at(2, 0)..at(1, 0)),
@@ -479,10 +488,10 @@ async fn malformed_requests_are_refused() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn adherence_forgives_only_short_deviations() {
-    let fixture = Fixture::start(&[]).await;
-    fixture.advance_to(at(0, 12) + 2_000);
+    let fixture = Fixture::start().await;
+    fixture.work_until(at(0, 12) + 2_000).await;
     let rows = fixture.call("sue", v1::GetAdherenceRequest::default()).await.unwrap().agents;
     let [ben, ann] = &rows[..] else { panic!("{rows:?}") };
     assert_eq!(
@@ -497,27 +506,26 @@ async fn adherence_forgives_only_short_deviations() {
     let own = fixture.call("ann", v1::GetAdherenceRequest::default()).await;
     assert_eq!(own.unwrap().agents, rows[1..]);
 
-    fixture.advance_to(at(1, 0));
-    let schedules = fixture.service.context.links.schedules.get().unwrap().unwrap();
+    fixture.work_until(at(1, 0)).await;
     let expected = [("ann".to_owned(), 0.95), ("ben".to_owned(), 0.125)];
-    assert_eq!(schedules.adherence(at(0, 0)..at(7, 0)).await.unwrap(), expected);
+    assert_eq!(fixture.service.adherence(at(0, 0)..at(7, 0)).await.unwrap(), expected);
 }
 
 #[tokio::test]
 async fn adherence_names_the_time_zone_of_the_selected_site_or_else_of_the_first() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     for (site, expected) in [("", "Europe/Berlin"), ("sha", "Asia/Shanghai")] {
         let request = v1::GetAdherenceRequest { site: site.to_owned() };
         assert_eq!(fixture.call("sue", request).await.unwrap().time_zone, expected);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let id = fixture.create("sue", request(Kind::Overtime, &["ann"], at(0, 16)..at(0, 18))).await;
     fixture.answer("ann", &id.unwrap(), Action::Accept).await.unwrap();
-    fixture.advance_to(at(7, 0));
+    fixture.work_until(at(7, 0)).await;
     let csv = fixture.payroll("2027-01-18", "2027-01-21").await.unwrap().csv;
     let expected = [
         "ann,'=Ann;'+1,fra,2027-01-18,2027-01-21,21.00,2.00,0.00,6.60,1.00,0.00,0.00,false",
@@ -528,9 +536,10 @@ async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
     assert_eq!(friday.rows[0].scheduled.unwrap().night, 5.0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_site_gives_unknown_figures_instead_of_zeros() {
-    let fixture = Fixture::start(&["fra"]).await;
+    let fixture = Fixture::start().await;
+    fixture.memory.groups[1].set_quorum(false);
     fixture.advance_to(at(0, 12));
     let live = fixture.call("sue", v1::GetAdherenceRequest::default()).await.unwrap();
     assert_eq!((live.agents[0].today, live.agents[0].status), (None, 0));
@@ -542,7 +551,7 @@ async fn a_missing_site_gives_unknown_figures_instead_of_zeros() {
 
 #[tokio::test]
 async fn a_feed_keeps_its_uids_when_a_shift_moves() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let url = fixture.set_feed(true).await;
     let before = download(&fixture.service, &url).await.unwrap();
     let id = fixture.create("ann", swap("ben", at(1, 8), at(1, 9))).await.unwrap();
@@ -561,32 +570,32 @@ async fn a_feed_keeps_its_uids_when_a_shift_moves() {
 
 #[tokio::test]
 async fn a_feed_stops_when_it_is_replaced_or_revoked_or_its_user_is_disabled() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let service = &fixture.service;
     let old = fixture.set_feed(true).await;
     let url = fixture.set_feed(true).await;
     assert_eq!(download(service, &old).await, Err(404));
     assert_eq!(download(service, &url.replace(".ics", "A.ics")).await, Err(404));
     assert!(download(service, &url).await.is_ok());
-    let context = service.context.clone();
-    let staff = Arc::new(FixedStaff(&[]));
-    assert_eq!(download(&Arc::new(Workforce { context, staff }), &url).await, Err(404));
+    let without_users = Workforce { staff: Arc::new(FixedStaff(&[])), ..Workforce::clone(service) };
+    assert_eq!(download(&Arc::new(without_users), &url).await, Err(404));
     assert_eq!(fixture.set_feed(false).await, "");
     assert_eq!(download(service, &url).await, Err(404));
 }
 
 #[tokio::test]
 async fn a_feed_ends_with_the_password_that_created_it() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let url = fixture.set_feed(true).await;
     fixture.reset_password("ann").await;
     assert_eq!(download(&fixture.service, &url).await, Err(404));
     assert_eq!(fixture.schedule("ann", 0..1).await.calendar_url, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leaver_whose_site_is_unknown_has_no_scheduled_hours_until_their_statuses_name_it() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
+    fixture.work_until(at(1, 0)).await;
     let mut writes = Transaction::default();
     writes.put(&week_of("zoe", "2027-01-18", shift(0, 8)));
     fixture.service.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
@@ -608,7 +617,7 @@ fn week_of(agent: &str, week: &str, shift: v1::ScheduledShift) -> AgentWeek {
 
 #[tokio::test(start_paused = true)]
 async fn schedules_of_the_previous_release_are_kept_and_payroll_before_them_is_refused() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let store = &fixture.context.store;
     fixture.advance_to(at(125, 0));
     let as_before = |record: &mut Record| {
@@ -641,7 +650,7 @@ async fn schedules_of_the_previous_release_are_kept_and_payroll_before_them_is_r
 
 #[tokio::test]
 async fn past_requests_do_not_count_toward_the_limit_and_are_listed_in_pages() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     for day in 7..208 {
         fixture.advance_to(at(day, 0));
         fixture.create("ann", request(Kind::TimeOff, &[], at(day, 8)..at(day, 9))).await.unwrap();
@@ -658,7 +667,7 @@ async fn past_requests_do_not_count_toward_the_limit_and_are_listed_in_pages() {
 
 #[tokio::test(start_paused = true)]
 async fn shifts_and_requests_last_as_long_as_reports_and_payroll_is_then_refused() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     fixture.start_runner();
     let id = fixture.create("ann", request(Kind::TimeOff, &[], at(2, 0)..at(3, 0))).await.unwrap();
     fixture.answer("sue", &id, Action::Approve).await.unwrap();
@@ -683,7 +692,7 @@ async fn shifts_and_requests_last_as_long_as_reports_and_payroll_is_then_refused
 
 #[tokio::test]
 async fn new_night_hours_apply_to_payroll_only_from_their_change() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     // Ben works from 22:00 on Thursday to 06:00, with a break at 02:00.
     for (wall_ms, start_hour, end_hour) in [(at(4, 0), 23, 4), (at(7, 0), 12, 13)] {
         fixture.advance_to(wall_ms);
@@ -707,7 +716,7 @@ async fn new_night_hours_apply_to_payroll_only_from_their_change() {
 
 #[tokio::test]
 async fn leaver_keeps_their_name_and_night_hours_in_the_payroll_of_their_site() {
-    let fixture = Fixture::start(&[]).await;
+    let fixture = Fixture::start().await;
     let id = fixture.create("sue", request(Kind::Overtime, &["ben"], at(4, 6)..at(4, 7))).await;
     fixture.answer("ben", &id.unwrap(), Action::Accept).await.unwrap();
     let payroll = async |site: &str, caller: Principal| {
