@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn display_name_yields_the_name_for_a_greeting() {
-        let cases = include_str!("../../../../../tests/data/first-names.json");
+        let cases = include_str!("../../../../tests/data/first-names.json");
         for (name, expected) in serde_json::from_str::<BTreeMap<String, String>>(cases).unwrap() {
             assert_eq!(super::first_name(&name), expected, "{name}");
         }

@@ -11,7 +11,7 @@ mod restore_test;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::recovery::erasures::RestoredErasures;
+use kit::recovery::erasures::{self, RestoredErasures};
 use kit::*;
 use parking_lot::Mutex;
 use ports::requests::methods::Handlers;

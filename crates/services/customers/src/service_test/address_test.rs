@@ -31,7 +31,7 @@ async fn finalize(fixture: &Fixture) {
 
 /// Returns the ID of the profile that a conversation of an identity gets.
 async fn contact(fixture: &Fixture, text: &str) -> String {
-    let service = crate::Customers { context: fixture.context.clone(), crm: Default::default() };
+    let service = &fixture.service;
     let Address { account, customer } = at(text);
     let conversation = engine::ConversationSummary { account, customer, ..Default::default() };
     service.profile_for(&conversation).await.unwrap().id

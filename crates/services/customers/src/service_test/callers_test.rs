@@ -20,7 +20,7 @@ async fn create(fixture: &Fixture, owner: &str, phone: &str) -> String {
 }
 
 async fn profile_of_caller(fixture: &Fixture) -> String {
-    let service = crate::Customers { context: fixture.context.clone(), crm: Default::default() };
+    let service = &fixture.service;
     let Address { account, customer } = at(CALLER);
     let call = engine::ConversationSummary { account, customer, ..Default::default() };
     service.profile_for(&call).await.unwrap().id
