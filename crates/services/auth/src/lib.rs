@@ -1,12 +1,12 @@
 //! Authentication: staff users, API keys, secrets and visitor tokens.
 //!
 //! All records are in the control group, of which every node has a replica. `authenticator` verifies
-//! each request's credential against that replica, so it needs no quorum. The credentials are the
-//! signed tokens in `tokens` and the keys in `api_keys`. Staff obtain a token through `sign_in` or
-//! `sso`, and customers through `visitors`. `people` adds a person as a user and, through `agents`, as
-//! an agent. They choose their password with one of the `password_links`. `lost_access` ends what a
-//! staff user has set up, `restored` keeps it ended after a restore, and `logout` ends a visitor's
-//! tokens.
+//! each request's credential against that replica, so it needs no quorum.
+//!
+//! - `tokens` and `api_keys` are the credentials.
+//! - `sign_in` gives staff a token, for a `password` or through single sign-on.
+//! - `visitors` gives customers one.
+//! - `staff` manages the users, and ends what they have set up when they lose access.
 //!
 //! Invariant: passwords and API keys are stored only as hashes, and other secrets only encrypted.
 

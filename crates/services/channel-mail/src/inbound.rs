@@ -1,5 +1,8 @@
 //! Turns the bytes of a mail into an event.
 //!
+//! `mime`, `header_text` and `charset` decode it. `classify`, `checks` and `sender` read its headers, and
+//! `content` and `quotes` read its body.
+//!
 //! Invariant: a mail becomes a message, a delivery report or a suspended mail. Only a delay warning
 //! or a receipt for a mail of this mailbox becomes nothing.
 

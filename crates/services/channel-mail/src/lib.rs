@@ -1,13 +1,10 @@
 //! The `email` adapter: IMAP in and SMTP out, or Microsoft Graph for both.
 //!
-//! `mailbox` finds new mail and keeps the cursor. `inbound` turns each mail into an event: `mime`,
-//! `header_text` and `charset` decode it.
-//! `classify`, `checks` and `sender` read its headers, and `content` and
-//! `quotes` read its body. `compose` builds a mail, and `smtp` submits it. `refusals` classifies
-//! what the servers refuse. `thread` defines the
-//! headers that tie a reply to its ticket. Reading and composing need no server, so the simulated
-//! mailbox uses them too. `graph` replaces `mailbox` and `smtp` for Microsoft 365, and `client` chooses
-//! between them. `consent`, `suggest` and `mx` find the options of a new account.
+//! - `servers` speaks the protocols, and `client` chooses between them.
+//! - `inbound` turns a mail into an event, and `compose` builds one. Neither needs a server, so the
+//!   simulated mailbox uses them too.
+//! - `thread` defines the headers that tie a reply to its ticket.
+//! - `account` finds the options of a new mailbox, and signs in to it.
 //!
 //! Invariant: only sanitized HTML leaves this crate, except in a file or in the original mail.
 //! Invariant: mail is never deleted, and is marked as seen only after its event has been stored.

@@ -1,4 +1,7 @@
 //! The protocols of mail servers: IMAP, SMTP and Microsoft Graph.
+//!
+//! `mailbox` finds new mail through `imap` and keeps the cursor, and `smtp` submits a mail. `graph`
+//! replaces both for Microsoft 365. `refusals` classifies what the servers refuse.
 
 pub(crate) mod graph;
 #[cfg(test)]

@@ -6,6 +6,17 @@
 //! A message or a file that is refused for now goes to `held`, so that it blocks nothing. One that
 //! will always be refused is suspended.
 //!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `webhook`, `rewind` | The route at which providers deliver, and polling again after a restore. |
+//! | `senders`, `proof`, `threads` | The customer and the ticket of a message. |
+//! | `mail_copies`, `mail_loops` | One mail to several mailboxes, and programs that answer our answers. |
+//! | `screening` | Blocked senders, senders who write too much, and messages that wait for a person. |
+//! | `masking`, `compose`, `files` | A message's text and its files. |
+//! | `held`, `health` | What cannot be stored yet, and reporting that. |
+//! | `acknowledgment` | A mailbox's answer to a new request. |
+//! | `trail` | The log line of each message. |
+//!
 //! Invariant: a message is one transcript item. It commits in the same log entry as its envelope and
 //! the record that deduplicates it, unless its cell had no leader. Then the engine's request ID
 //! deduplicates it.

@@ -4,30 +4,15 @@
 //! Settings and health are records in the control group. Everything about a customer is in a cell.
 //! `docs/concepts/channel-failover.md` describes the behavior.
 //!
-//! | Module | Contents |
+//! | Part | Contents |
 //! | --- | --- |
-//! | `model` | The records and their retention. |
-//! | `rules`, `breaker`, `compose`, `templates`, `tokens` | The decisions, without I/O. |
-//! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
-//! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
-//! | `webhook_log`, `webhook_state` | The accepted and refused webhooks, and whether receiving works. |
-//! | `diagnosis`, `failed_calls` | The test of an account, which is also its bug report. |
-//! | `trail` | The log line of each inbound and outbound message. |
-//! | `senders`, `threads` | The customer and the ticket of an inbound message. |
-//! | `mail_copies`, `mail_loops` | One mail to several mailboxes, and programs that answer our answers. |
-//! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
-//! | `screening`, `budget` | Blocked senders, and senders who write too much. |
-//! | `suspended`, `suspended_room`, `release` | Messages that wait for a person's decision. |
-//! | `credentials`, `masking` | Links and codes that come back in answers. |
-//! | `staff_mailbox`, `staff_mail` | The sender of mail to staff, and what became of that mail. |
-//! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
-//! | `provider_send`, `pacing`, `hold` | One send budget for each account, and refusals of a whole account. |
-//! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
-//! | `health`, `tasks` | Probes, polling and the other loops of each account. |
-//! | `rewind` | Polling again after a restore. |
-//! | `mailboxes`, `mail_sign_in` | Signing in to a mailbox, testing and connecting it. |
-//! | `grants`, `acknowledgment` | A mailbox's renewed OAuth2 tokens, and its answer to new requests. |
-//! | `settings`, `delivery`, `handle` | The RPCs, and what other services use. |
+//! | `accounts` | Channel accounts: their settings, their sign-in at a provider, and their tests. |
+//! | `inbound` | A message's way from its provider to its ticket's conversation. |
+//! | `outbound` | A message's way from the outbox to its provider, and the report's way back. |
+//! | `failover` | The health of providers, and where a ticket's replies go. |
+//! | `model`, `tokens` | The records, and the tokens that tie an answer to its ticket. |
+//! | `service`, `handle` | The adapters, the state that the parts share, and what other services call. |
+//! | `portable`, `redaction` | What imports, exports and redactions need. |
 //!
 //! Invariant: neither the ACD nor another service waits for a provider. They enqueue messages in
 //! their own transactions, and the outbox sends them afterward.

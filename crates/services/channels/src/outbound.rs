@@ -1,4 +1,14 @@
 //! The way of a message from the outbox to its provider, and of the provider's report back.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
+//! | `rules`, `schedule` | The decisions, and waking the outbox after a change of health. |
+//! | `provider_send`, `pacing`, `hold` | One send budget for each account, and refusals of a whole account. |
+//! | `opt_outs` | Who must not be written to. |
+//! | `sending_mailbox`, `staff_mail` | The mailbox that answers a chat, and what became of mail to staff. |
+//! | `credentials` | Messages with links and codes. |
+//! | `delivery` | The RPCs for a ticket's route, templates and resume links. |
 
 mod credentials;
 #[cfg(test)]

@@ -13,10 +13,7 @@
 //! | `callers` | The profile that has a caller's number. |
 //! | `proof`, `codes`, `import` | The ways in which identities become verified. |
 //! | `history` | A profile's conversations. |
-//! | `matches` | Everyone who has an address. |
-//! | `export`, `privacy` | The export, and the request to erase. |
-//! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
-//! | `single_requests` | The export and the erasure of one request of an identity that several people share. |
+//! | `privacy` | The export and the erasure of a customer, or of one of their requests. |
 //! | `repair` | Changes that a restore has kept only in one cell. |
 //! | `respell` | Stored identities that lack the form of their account. |
 //! | `portable` | Profiles in the imports and exports of a whole help desk. |

@@ -10,11 +10,8 @@
 //! | `sent` | What a message may say about its files. |
 //! | `kept` | The files of tickets and canned replies, the images of articles and the sounds of phone menus. |
 //! | `assets` | Which of those images, sounds and files are in use, and the deletion of the others. |
-//! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
-//! | `backup` | The files that a backup copies. |
-//! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
-//! | `lost` | The files that have no copy left. |
-//! | `health` | The files that have too few copies, and the quota. |
+//! | `storage` | The bytes: on this node, on other nodes and in S3. |
+//! | `timers` | Retention and deletion. |
 //!
 //! Invariant: a file's record is committed before its bytes are written, and the name of the bytes
 //! is never reused. Bytes are deleted when a `Removal` names them. If their record is merely missing,

@@ -1,4 +1,8 @@
 //! Where the bytes of files are: on the nodes' disks, or in a bucket.
+//!
+//! `local`, `copies` and `bucket` store them, and `backup` lists what a backup copies. `sweep` deletes
+//! leftover bytes and repairs lost copies. `health` reports the files that have too few, and `lost` those
+//! that have none.
 
 pub(crate) mod backup;
 pub(crate) mod bucket;

@@ -4,19 +4,14 @@
 //! | --- | --- |
 //! | `facts`, `recorder` | The records in each cell, and the worker that writes them. |
 //! | `blocks` | The encoding of facts. |
-//! | `lookup` | The records that a period needs. |
-//! | `gaps` | The periods whose history is incomplete. |
-//! | `sums`, `histogram` | What each fact adds to a report. |
 //! | `measures` | The definition of each measure. |
 //! | `calendar` | Periods and intervals in a time zone. |
-//! | `scan`, `cells` | The scan of one replica, and the calls that run it for every cell. |
-//! | `jobs` | The scans that a node runs in the background, and their results. |
-//! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
-//! | `export_tables` | The history as tables of the scheduled data export. |
-//! | `subscriptions` | Delivery by email. |
+//! | `scan` | Summing the facts of a period, on a replica of every cell. |
+//! | `reports` | The RPCs that read. |
+//! | `export` | Reports as CSV and as text, their delivery by email, and the tables of the data export. |
 //! | `history`, `rows` | How other services read the history. |
 //! | `personal_data` | Erasing the topics that a customer chose. |
-//! | `sample_company`, `sample_traffic`, `sample` | A company for demonstrations, and its generated history. |
+//! | `sample` | A company for demonstrations, and its generated history. |
 //!
 //! Invariant: nothing is aggregated in advance. Every figure is a sum over the same facts, each of
 //! which is in exactly one group, so totals agree across groupings.

@@ -6,14 +6,13 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `model`, `texts` | The dialogue, as a pure state machine. |
-//! | `intent`, `fields`, `codes`, `phrases` | What a message means, and the values in it. |
-//! | `recognize`, `request`, `running` | The dialogue of a procedure, and the turn that runs it. |
+//! | `understanding` | What a message means, and the values in it. |
+//! | `request` | The dialogue of a procedure, and the turn that runs it. |
 //! | `settings`, `handlers` | The settings and the RPCs. |
 //! | `procedures` | Calls to a company's systems: their definitions, their rules and their runs. |
 //! | `worker` | The records, and what wakes a conversation's bot. |
 //! | `turn`, `ending` | Committing replies, handoffs and tickets. |
 //! | `answers`, `llm`, `external` | Where answers come from, and the circuit breaker. |
-//! | `tools`, `mcp` | What a model may call, and the client of MCP servers. |
 //! | `trial` | An admin's test of a bot, which stores nothing. |
 //!
 //! Invariant: a bot reads only the customer's view of its own conversation, public articles and that

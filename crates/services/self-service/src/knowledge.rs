@@ -3,8 +3,7 @@
 //! Articles are records in the control group. `edit` changes them by the rules in `model`, and
 //! `read`, `search` and `help` use the local replica, so they need no quorum. `markdown` turns a body
 //! into a sanitized tree, from which every other form is rendered. [`Catalog`] is a node's index of
-//! the published articles, `question`, `wording` and `spelling` prepare a question, `ranking`
-//! orders the candidates, `confidence` rates them, and `semantic` adds embeddings.
+//! the published articles. `search` prepares a question, orders the candidates and rates them.
 //! [`Document`] is the file format of import and export, and a [`Trial`] measures the ranking.
 
 mod budget;

@@ -1,4 +1,10 @@
 //! Keeps a ticket and its conversations in step: Sync copies one way, and jobs make them follow.
+//!
+//! - `jobs` turns a conversation's events into work, and `rescan` finds what the events have missed.
+//! - `sync` reads a transcript and commits its copy. `copy` has the pure rules, and `close` those for its end.
+//! - `current` reads a ticket that is up to date.
+//! - `follow` opens, routes and ends conversations, with the request from `open_request`.
+//! - `phone` has what differs for calls, and `excerpts` what other services show of a ticket.
 
 pub(crate) mod close;
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! The customer's own view of their tickets.
 //!
+//! `reply_address` says where a customer receives mail, and `mailing` sends it. `message` starts a ticket
+//! with their own words. `export`, `holders` and `single_requests` find their data.
+//!
 //! Invariants: these handlers read only the index of public comments, and return only the customer
 //! messages, which have no field for staff data. Only a verified token reaches the tickets of other
 //! identities, and no customer learns the conversation of an email ticket.

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `settings` | Dispositions, not-ready reasons and suggested tags. | the control group |
 //! | `replies` | Shared and personal canned replies. | the control group |
-//! | `reply_files` | Their files, which are assets of `attachments`. | the control group |
+//! | `reply_files` | Their files, which are assets of `files`. | the control group |
 //! | `portable` | Canned replies in imports and exports. | the control group |
 //! | `annotations` | A conversation's disposition and late notes. Its tags are its ticket's. | its cell |
 //! | `inbox` | Mentions and consultations. | the conversation's cell |

@@ -2,7 +2,10 @@
 //!
 //! An [`Edit`] does no I/O. [`Edit::finish`] runs the rules, plans the SLA clock, and
 //! returns one transaction with the ticket, its new entries, its events and its notifications,
-//! and the messages that the outbox adds to it. `messages`, `sla`, `rules` and others extend it.
+//! and the messages that the outbox adds to it.
+//!
+//! `messages`, `seen` and `undo` add rules to it, as the clock and others do. `events` has what it
+//! announces. `create`, `update`, `merge`, `change_customer` and `complaints` have the RPCs.
 
 pub(crate) mod bulk;
 #[cfg(test)]

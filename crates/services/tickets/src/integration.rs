@@ -1,5 +1,5 @@
 //! What other systems need in order to keep a copy of the tickets, and to link their own objects to
-//! them. The `tickets` service has the RPCs and their tests.
+//! them. `handlers` checks an external ID for the RPCs.
 //!
 //! - [`changes`] lists the tickets that were written or deleted after a `cursor`.
 //! - [`deletions`] remembers deleted tickets for that list.

@@ -4,38 +4,26 @@
 //! A ticket is a record in its customer's cell, and each timeline entry is another. Every change,
 //! whether by a client, a timer or a rule, goes through an [`edit::Edit`]. It is pure, and produces
 //! one transaction with the ticket, its history, its events, its notifications and its messages for
-//! the outbox. The records themselves, and the queries over them, are in [`crate`].
+//! the outbox.
 //!
-//! - States: [`model::state`] has them, and `close` what a conversation's end does.
-//! - Pure rules: `edit`, `messages`, `mail`, `copy` and `search_index`.
-//! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
-//!   `notifications`, `files` and `settings`. Other services use the methods of [`Tickets`], and the
-//!   channels use `threads`.
-//! - What people have read: `seen` guards every change of the status, and detects colliding replies.
-//! - What people have not sent yet: `drafts`.
-//! - Removing what was written: `redact` starts the jobs of [`redaction`].
-//! - Many tickets at once: `bulk`.
-//! - Other systems: [`integration`] lists the changes, and keeps each `external_id` unique.
-//! - Automation: `rules` has the rules and the macros.
-//! - Access: `access` finds the tickets and the customers that staff may see.
-//! - Customers: `customer` is their history. `reply_address` says where they receive mail, and
-//!   `mailing` sends it. `change_customer` gives a request to another one, and `customer_message`
-//!   starts a ticket with their own words.
-//! - Views: `replica` chooses the node that reads their pages and counts from a snapshot.
-//!   `inbox` pushes their changes to staff.
-//! - The clock: `wait` knows since when the customer waits, and `sla` plans the deadlines.
-//!   `replan` applies a changed configuration to the active tickets, such as a `removed_queue`.
-//! - Reports: `event_facts` describes a ticket in its events, and `restate` makes up for missing ones.
-//! - Conversations: `sync` copies them into tickets, and `follow` makes them follow their tickets.
-//!   `rescan` finds what a full feed or a restore has left undone. `phone` has the rules for calls.
-//! - Assignees: `owner` changes them, and `absence` limits how long a customer waits for one.
-//!   `followers` notifies the other staff who want to know.
-//! - Moving: `import` writes another help desk's history, without an edit. `export` reads it.
-//! - Abuse: `spam` marks tickets, `blocks` is the block list, and `sweep` cleans up after a change.
-//! - Privacy: `personal_export` exports a customer's tickets, and `holders` finds an address in those
-//!   of others. `lifecycle` erases both.
-//! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
-//!   cells or services).
+//! | Part | Contents |
+//! | --- | --- |
+//! | `model` | The records, the ticket's states, and the rules that need nothing else. |
+//! | `edit` | One change with all that follows from it, and the RPCs that make changes. |
+//! | `conversation` | A message's way from its conversation into the ticket, and what an end does. |
+//! | `reply` | A reply's way from the composer to the outbox. |
+//! | `assignment` | Who works on a ticket, and what happens while they are away. |
+//! | `clock` | The customer's wait, the deadlines, and the ticket's timer. |
+//! | `rules` | Rules and macros. |
+//! | `access` | Which tickets and customers staff may see. |
+//! | `views`, `search`, `inbox` | Listing tickets, finding them, and pushing their changes to staff. |
+//! | `notifications` | What staff are told, in the console, by mail and by push. |
+//! | `desk` | Canned replies, dispositions and the agents' other tools. |
+//! | `customer` | What customers see and receive, and the export of their data. |
+//! | `spam` | Marking tickets, and the block list. |
+//! | `redaction` | Removing a secret from everything that holds it. |
+//! | `import`, `integration` | Another help desk's history, and other systems' copies. |
+//! | `handle` | The methods of [`Tickets`] that other services call. |
 
 mod access;
 mod assignment;

@@ -1,8 +1,8 @@
 //! What a ticket is: its messages and stored records, and the rules that need nothing else.
 //!
-//! [`entities`] has the records' keys, timers and retention. [`policy::Policy`] is everything outside
-//! a ticket that the rules depend on, such as the [`settings`], and [`check`] validates values against
-//! it. Nothing here reads a clock.
+//! [`state`] has the ticket's states, and [`entities`] the records' keys, timers and retention.
+//! [`policy::Policy`] is everything outside a ticket that the rules depend on, such as the [`settings`],
+//! and [`check`] validates values against it. Nothing here reads a clock.
 
 mod absence;
 pub(crate) mod agent_payouts;

@@ -1,4 +1,4 @@
-//! Full-text search of tickets.
+//! Full-text search of tickets. `documents` says what is indexed, and `matches` serves a search.
 //!
 //! Indexes are local and derived. A node has them only for the cells of which it has a replica, so
 //! they follow residency, and it asks another node about the other cells. A hit is only an ID. The

@@ -1,4 +1,7 @@
 //! The standard views, the saved views in the control group, and the backlog.
+//!
+//! `criteria` selects tickets, `scan` reads a page of them, and `counts` counts them. `replica` chooses
+//! the node that does so, and `list` has the RPCs that read tickets.
 
 mod backlog;
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! The audio of recordings, and the text of their transcripts. Everything here is pure.
+//! The audio of recordings, and the text of their transcripts. This module is pure.
+//!
+//! `prompts` stores what callers hear, and `recordings` moves what they say into tickets.
 
 pub(crate) mod prompt_wav;
 pub(crate) mod prompts;

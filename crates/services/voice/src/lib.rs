@@ -3,15 +3,14 @@
 //! A call is a record in its customer's cell, and a conversation once it enters a queue. The cell's
 //! leader reconciles both with Asterisk's channels and bridges, so a call outlives any node.
 //!
-//! - `controller` runs a `site` connection for each Asterisk and a `driver` for each call.
+//! - `controller` runs a connection to each site's `asterisk`, and a `driver` for each call.
 //!   `admission` stores new calls.
-//! - `flow` has the pure rules, and `layout` derives who hears what. `media` applies that through
-//!   `ari`, and `engine` talks to the ACD.
-//! - `softphone`, `control`, `outgoing` and `web` serve the RPCs on any node. They change only the
-//!   record, and `sip` relays a browser's offer.
-//! - `servers`, `lines`, `settings` and `prompts` store what admins configure, and `dialing` decides
-//!   which numbers may be called.
-//! - `recordings` moves audio from Asterisk into tickets.
+//! - `flow` has the pure rules, and `layout` derives who hears what. `asterisk` applies that, and
+//!   `engine` talks to the ACD.
+//! - `softphone`, `control`, `outgoing` and `web` serve the RPCs on any node. They change only the record.
+//! - `lines` and `settings` store what admins configure, such as which numbers may be called.
+//! - `audio` has the prompts, and moves recordings from Asterisk into tickets.
+//! - `hotline` distributes calls among the PBXs of the sites.
 
 mod admission;
 pub mod asterisk;

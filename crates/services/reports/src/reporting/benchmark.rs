@@ -1,4 +1,4 @@
-//! What the benchmark in `benches` needs from this crate: a generated history, and a report over the
+//! What the benchmark in `benches` needs from the reports: a generated history, and a report over the
 //! records of one cell. The report runs the scans, the encoding and the merging that a node runs.
 
 use std::ops::Range;

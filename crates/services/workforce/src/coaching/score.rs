@@ -22,7 +22,7 @@ pub(crate) enum Unit {
     Percent,
 }
 
-/// The field name and the unit of each measure. Every array of six in this crate has this order.
+/// The field name and the unit of each measure. Every array of six in coaching has this order.
 pub(crate) const MEASURES: [(&str, Unit); 6] = [
     ("reply_time", Unit::Seconds),
     ("handle_time", Unit::Seconds),
