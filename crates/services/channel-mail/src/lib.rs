@@ -10,19 +10,18 @@
 //! Invariant: mail is never deleted, and is marked as seen only after its event has been stored.
 
 mod account;
+#[cfg(test)]
+mod adapter_test;
 mod client;
 mod compose;
+#[cfg(test)]
+mod compose_test;
 mod inbound;
+#[cfg(test)]
+mod providers_test;
 mod searchable;
 mod servers;
 mod thread;
-
-#[cfg(test)]
-mod adapter_test;
-#[cfg(test)]
-mod compose_test;
-#[cfg(test)]
-mod providers_test;
 
 use std::fmt::Write as _;
 use std::sync::Arc;

@@ -11,31 +11,30 @@
 //! error contains a URL, because some providers put the token there.
 
 mod api;
-mod content;
-mod custom;
-mod inbound;
-mod refusals;
-mod signature;
-mod telegram;
-mod twilio;
-mod wechat;
-mod weibo;
-mod whatsapp;
-
 #[cfg(test)]
 mod api_test;
+mod content;
+mod custom;
 #[cfg(test)]
 mod custom_test;
 #[cfg(test)]
 mod fakes_test;
+mod inbound;
+mod refusals;
 #[cfg(test)]
 mod refusals_test;
 #[cfg(test)]
 mod setup_test;
+mod signature;
+mod telegram;
+mod twilio;
 #[cfg(test)]
 mod twilio_test;
+mod wechat;
+mod weibo;
 #[cfg(test)]
 mod weibo_test;
+mod whatsapp;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

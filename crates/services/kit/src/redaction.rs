@@ -1,6 +1,6 @@
 //! What services need to remove a redacted secret from their records.
 //!
-//! The `ticket-redaction` crate runs each redaction, and calls
+//! `tickets::redaction` runs each redaction, and calls
 //! [`PersonalData::redact`](crate::PersonalData::redact) of every service.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,27 +10,26 @@
 
 mod api;
 mod chatwoot;
-mod json;
-mod labels;
-mod markdown;
-pub(crate) mod mbox;
-mod oauth;
-mod placeholders;
-mod sitemap;
-mod zendesk;
-
 #[cfg(test)]
 mod chatwoot_test;
 #[cfg(test)]
 mod fake_test;
+mod json;
+mod labels;
+mod markdown;
+pub(crate) mod mbox;
 #[cfg(test)]
 mod mbox_test;
+mod oauth;
+mod placeholders;
 #[cfg(test)]
 mod pull_test;
 #[cfg(test)]
 mod resume_test;
+mod sitemap;
 #[cfg(test)]
 mod sitemap_test;
+mod zendesk;
 #[cfg(test)]
 mod zendesk_test;
 

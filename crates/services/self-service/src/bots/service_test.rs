@@ -1,9 +1,8 @@
 //! Tests for the service, with a fake engine, a fake model and a fake CRM.
 
+mod request_test;
 mod tools_test;
 mod trial_test;
-
-mod request_test;
 
 use std::future::ready;
 use std::sync::Arc;
