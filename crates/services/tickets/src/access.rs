@@ -28,10 +28,10 @@ use proto_api::v1::{Principal, Refusal, Role, SupervisorServiceGetTranscriptResp
 use tokio::time::timeout;
 
 use crate::Tickets;
+use crate::conversation::threads::{Located, REDIRECTS_MAX};
 use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::Policy;
 use crate::stored::TicketRecord;
-use crate::threads::{Located, REDIRECTS_MAX};
 use crate::v1::{NewMail, TicketChannel};
 
 const OUTSIDE: &str =

@@ -1,5 +1,6 @@
 //! Keeps a ticket and its conversations in step: Sync copies one way, and jobs make them follow.
 //!
+//! - `threads` tells the channels in which ticket a message continues.
 //! - `jobs` turns a conversation's events into work, and `rescan` finds what the events have missed.
 //! - `sync` reads a transcript and commits its copy. `copy` has the pure rules, and `close` those for its end.
 //! - `current` reads a ticket that is up to date.
@@ -28,3 +29,4 @@ mod restore_test;
 pub(crate) mod sync;
 #[cfg(test)]
 pub(crate) mod sync_test;
+pub(crate) mod threads;

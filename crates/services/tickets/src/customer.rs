@@ -12,6 +12,7 @@ mod address_test;
 mod addresses;
 #[cfg(test)]
 pub(crate) mod customer_test;
+pub mod daily_limits;
 pub(crate) mod export;
 mod holders;
 #[cfg(test)]
@@ -24,6 +25,7 @@ mod message;
 mod message_test;
 pub(crate) mod reply_address;
 pub(crate) mod single_requests;
+pub mod speakers;
 mod words;
 
 use std::cmp::Reverse;
@@ -37,10 +39,10 @@ use ports::requests::errors::{is_conversation_gone, not_found};
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::conversation::threads::Located;
 use crate::edit::update::public_comment;
 use crate::edit::{Actor, Edit};
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::threads::Located;
 use crate::v1::{self, TicketChannel, TicketStatus};
 use crate::views::list::{ENTRIES_PAGE, ENTRIES_PER_PAGE, PAGE, Selection};
 use crate::{Shared, Tickets};

@@ -25,6 +25,8 @@ mod safeguards_test;
 pub(crate) mod seen;
 #[cfg(test)]
 mod seen_test;
+#[cfg(test)]
+pub(crate) mod service_test;
 pub(crate) mod undo;
 #[cfg(test)]
 mod undo_test;

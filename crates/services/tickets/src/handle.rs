@@ -5,11 +5,11 @@ use kit::{Address, Transaction};
 use proto_api::v1::{Priority, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
+use crate::conversation::threads::entry_of;
 use crate::edit::Actor;
 use crate::edit::seen::is_kept_for_reading;
 use crate::model::entities::part_id;
 use crate::stored::{EntryRecord, Notification};
-use crate::threads::entry_of;
 use crate::v1::{self, TicketChannel};
 use crate::{CustomerAccess, Tickets, notifications};
 

@@ -34,6 +34,7 @@ use tokio::sync::Semaphore;
 
 use crate::Tickets;
 use crate::clock::sla::plan_import;
+use crate::conversation::threads::{FILES_MAX, JOIN_WINDOW_MS, Located, NAMESAKES_MAX};
 use crate::import::imported::{
     ENTRIES_BYTES_MAX, KEY_BYTES, Timeline, comment, first_record, import_key, start_over,
     stored_bytes, take_values,
@@ -42,7 +43,6 @@ use crate::model::entities::{customer_key, mail_key, parts};
 use crate::model::policy::Policy;
 use crate::model::start::MAIL_ID_BYTES_MAX;
 use crate::stored::{DeletedImport, EntryRecord, Job, LatestTicket, Restatement, TicketRecord};
-use crate::threads::{FILES_MAX, JOIN_WINDOW_MS, Located, NAMESAKES_MAX};
 use crate::v1::{EntryKind, Ticket, TicketAttachment, TicketChannel, TicketStatus};
 
 const CONCURRENT_THREADS: usize = 64;

@@ -30,7 +30,6 @@ mod assignment;
 mod clock;
 mod conversation;
 mod customer;
-pub mod daily_limits;
 pub mod desk;
 mod edit;
 #[cfg(test)]
@@ -45,13 +44,9 @@ mod redaction;
 mod reply;
 mod rules;
 pub mod search;
-#[cfg(test)]
-mod service_test;
 mod settings;
 mod spam;
-pub mod speakers;
 pub mod testing;
-mod threads;
 mod views;
 
 use std::sync::Arc;
@@ -78,6 +73,7 @@ use crate::stored::{SettingsRecord, TicketRecord};
 pub use self::access::customer_access::CustomerAccess;
 pub use self::conversation::excerpts::Dialogue;
 pub use self::conversation::phone::{CallFacts, Calls, caller_label};
+pub use self::customer::{daily_limits, speakers};
 pub use self::handle::{ChatMention, NewTicket, TicketOrigin, TicketSummary};
 pub use self::reply::signature::{LOGO_BYTES_MAX, SIGNATURE_VARIABLES};
 pub use self::search::Cells;

@@ -5,10 +5,10 @@ use kit::DAY_MS;
 use proto_api::v1::ErrorReason::{self, NotFound, PermissionDenied};
 use proto_api::v1::Priority;
 
+use crate::edit::service_test::{DAY, changes, comment};
 use crate::fixture_test::{FELIX, FOREIGN_QUEUE, Fixture, GRACE};
 use crate::reply::mail::unproven_id;
 use crate::reply::mail_test::{ANN, deliver, mail};
-use crate::service_test::{DAY, changes, comment};
 use crate::v1::*;
 use crate::views::node_test::private;
 

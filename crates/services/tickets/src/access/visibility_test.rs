@@ -8,9 +8,9 @@ use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
 
 use crate::customer::customer_test::leave_message;
+use crate::edit::service_test::{changes, comment};
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, staff};
 use crate::reply::mail_test::{deliver, mail};
-use crate::service_test::{changes, comment};
 use crate::v1::{self, ListTicketNotificationsRequest, MergeTicketsRequest};
 use crate::views::node_test::private;
 

@@ -5,9 +5,9 @@ use proto_api::v1::ErrorReason;
 use proto_api::v1::author::Kind as By;
 
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{changes, comment};
 use crate::fixture_test::{FELIX, Fixture, GRACE};
 use crate::reply::mail_test::{ANN, deliver, mail};
-use crate::service_test::{changes, comment};
 use crate::stored::Followers;
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 use crate::views::node_test::private;

@@ -12,10 +12,10 @@ use types::routing_config::QueueStaff;
 use crate::conversation::close::ANSWERED_REASON;
 use crate::conversation::engine_test::{BUSY_AGENT, QUEUE, author};
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{DAY, changes};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, staff};
 use crate::reply::mail_test::{ANN, deliver, mail};
 use crate::rules::rules_test::rule;
-use crate::service_test::{DAY, changes};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 use crate::views::node_test::members;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use kit::QueueTickets as _;
 
+use crate::edit::service_test::changes;
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE};
 use crate::rules::rules_test::rule;
-use crate::service_test::changes;
 use crate::v1::{
     GetTicketBacklogRequest, ListRulesRequest, RuleActions, RuleTrigger, TicketStatus as Status,
 };

@@ -10,9 +10,9 @@ use types::routing_config::QueueConfig;
 
 use crate::conversation::engine_test::author;
 use crate::conversation::sync_test::{answer, ask, message};
+use crate::edit::service_test::{DAY, changes};
 use crate::fixture_test::Fixture;
 use crate::reply::mail_test::{ANN, deliver, mail};
-use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
 
 const HOUR: u64 = 60;

@@ -9,8 +9,8 @@ use ports::requests::errors::{is_conversation_gone, not_found};
 use proto_api::v1::{ConversationSummary, ErrorReason, Principal, Refusal};
 
 use crate::Tickets;
+use crate::conversation::threads::Located;
 use crate::stored::TicketRecord;
-use crate::threads::Located;
 use crate::v1::GetTicketRequest;
 
 /// When a caller needs what the open conversation has gained.

@@ -28,6 +28,7 @@ use proto_api::v1::{
 
 use crate::conversation::copy::{Batch, Piece, copy, is_started_by_staff};
 use crate::conversation::jobs::RETRY;
+use crate::conversation::threads::Located;
 use crate::edit::bulk::CONCURRENT_UPDATES;
 use crate::edit::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
@@ -36,7 +37,6 @@ use crate::model::policy::TICKET_THREAD;
 use crate::model::start::DEFAULT_SUBJECT;
 use crate::model::state::TicketState;
 use crate::stored::{CopyCursor, EnvelopeRecord, LatestTicket, SyncTask, TicketRecord};
-use crate::threads::Located;
 use crate::v1::{ActorKind, Ticket, TicketChanges, TicketChannel, TicketSource};
 use crate::{Shared, Tickets};
 

@@ -9,8 +9,8 @@ use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 
 use crate::conversation::engine_test::{BUSY_AGENT, OFFLINE_AGENT, author};
 use crate::customer::customer_test::leave_message;
+use crate::edit::service_test::{DAY, changes};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address, staff};
-use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
 use crate::{NewTicket, TicketOrigin};
 

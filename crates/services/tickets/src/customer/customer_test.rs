@@ -7,9 +7,9 @@ use proto_api::v1::{ErrorReason, Principal};
 
 use crate::conversation::engine_test::author;
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{DAY, list, reply};
 use crate::fixture_test::{Fixture, GRACE, VERA, customer};
 use crate::reply::mail_test::{deliver, mail};
-use crate::service_test::{DAY, list, reply};
 use crate::v1::{TicketStatus as Status, *};
 
 pub(crate) fn ann() -> Principal {

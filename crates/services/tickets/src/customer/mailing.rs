@@ -13,9 +13,11 @@ use kit::{Address, DAY_MS, MINUTE_MS, Page, Scan, Stored, Transaction, contended
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::Tickets;
 use crate::conversation::current::CatchUp;
 use crate::customer::public_entries;
 use crate::customer::reply_address::AddressBook;
+use crate::customer::speakers;
 use crate::edit::messages::message_file;
 use crate::edit::{Actor, Edit};
 use crate::model::entities::{entries_from, parts_prefix};
@@ -24,7 +26,6 @@ use crate::reply::thread::prefixed;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerComment, CustomerEmail, NotificationKind, Reach, ReplyState, Ticket};
 use crate::views::list::ENTRIES_PER_PAGE;
-use crate::{Tickets, speakers};
 
 /// How long the latest answer stays unread before it is sent.
 const UNREAD_MS: u64 = 2 * MINUTE_MS;

@@ -10,11 +10,11 @@ use proto_internal::raft::v1::ForwardCall;
 
 use crate::conversation::sync_test::{answer, ask};
 use crate::customer::customer_test::{ann, by_conversation, leave_message, vera};
+use crate::customer::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
 use crate::customer::reply_address::credential_of;
-use crate::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
+use crate::edit::service_test::DAY;
 use crate::fixture_test::{Fixture, GRACE, VERA, address, customer};
 use crate::reply::mail_test::ANN;
-use crate::service_test::DAY;
 use crate::stored::ConfirmationGrant;
 use crate::v1::{TicketStatus as Status, *};
 

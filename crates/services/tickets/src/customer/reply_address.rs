@@ -25,11 +25,11 @@ use proto_internal::raft::v1::ForwardCall;
 use tokio::time::timeout;
 
 use crate::customer::addresses::{Circumstances, LINK_MS};
-use crate::customer::identity_of;
-use crate::daily_limits::{
+use crate::customer::daily_limits::{
     LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
     client_of, count_daily, recipient_of,
 };
+use crate::customer::identity_of;
 use crate::edit::{Actor, Edit};
 use crate::model::entities::customer_key;
 use crate::stored::{ConfirmationGrant, Job, JobKind, LinkedAddress, ReplyAddress};

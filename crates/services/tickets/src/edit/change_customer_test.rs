@@ -5,9 +5,9 @@ use kit::{DataSubject, PersonalData as _};
 use proto_api::v1::{ErrorReason, Priority};
 
 use crate::CustomerAccess;
+use crate::edit::service_test::DAY;
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address, customer};
 use crate::reply::mail_test::{ANN, deliver, mail, person, reply_with};
-use crate::service_test::DAY;
 use crate::v1::*;
 
 const COLLEAGUE: &str = "bob@acme.example";

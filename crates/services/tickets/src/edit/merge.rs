@@ -16,13 +16,13 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::access::require_may_choose_recipients;
+use crate::conversation::threads::REDIRECTS_MAX;
 use crate::edit::events::TicketEvent;
 use crate::edit::{Actor, Edit};
 use crate::model::entities::{Dimension, entries_from, parts, parts_prefix};
 use crate::model::policy::{Policy, label, push_recent};
 use crate::model::start::{DEFAULT_SUBJECT, split_record, subject_of};
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
-use crate::threads::REDIRECTS_MAX;
 use crate::v1::{
     self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, Reach, ReplyState, Ticket,
     TicketChanges, TicketChannel, TicketStatus,

@@ -6,9 +6,9 @@ use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Priority};
 
 use crate::CustomerAccess;
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{changes, comment};
 use crate::fixture_test::{Fixture, address};
 use crate::reply::mail_test::{ANN, deliver, file_ids, mail, person, reply_with, to, with_files};
-use crate::service_test::{changes, comment};
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{TicketStatus as Status, *};
 
@@ -114,7 +114,7 @@ async fn remaining_ticket_gains_the_fields_that_it_lacks_but_no_text_about_anoth
         key: key.to_owned(),
         name: key.to_owned(),
         kind: kind.into(),
-        options: crate::service_test::list(options),
+        options: crate::edit::service_test::list(options),
         required: false,
     };
     for (customer, order) in [(ANN, Some("4711")), (BOB, None)] {

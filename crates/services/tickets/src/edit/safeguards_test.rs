@@ -4,9 +4,9 @@ use customers::CustomerProfile;
 use proto_api::v1::ErrorReason::{Conflict, NotFound};
 
 use crate::conversation::sync_test::ask;
+use crate::edit::service_test::{DAY, changes, list, reply};
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
 use crate::rules::rules_test::rule;
-use crate::service_test::{DAY, changes, list, reply};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 use crate::{NewTicket, TicketOrigin};
 

@@ -5,10 +5,10 @@ use proto_api::v1::{ErrorReason, Principal, Role};
 
 use crate::conversation::engine_test::author;
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{DAY, changes};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, staff};
 use crate::reply::mail_test::{ANN, deliver, mail};
 use crate::rules::rules_test::{after_days, condition, replying, rule};
-use crate::service_test::{DAY, changes};
 use crate::v1::{NotificationKind as Kind, RuleTrigger as Trigger, TicketStatus as Status, *};
 
 async fn write(fixture: &Fixture, text: &str) -> String {

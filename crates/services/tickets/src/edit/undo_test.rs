@@ -5,10 +5,10 @@ use proto_api::v1::author::Kind as By;
 use ticket_clock::WaitState;
 
 use crate::conversation::sync_test::answer;
+use crate::edit::service_test::list;
 use crate::edit::undo::STATUS_UNDO_MS;
 use crate::fixture_test::{Fixture, GRACE};
 use crate::reply::mail_test::{ANN, deliver, mail};
-use crate::service_test::list;
 use crate::v1::{TicketStatus as Status, *};
 
 /// Returns the restored ticket, or `None` if the undo is refused.

@@ -4,8 +4,8 @@ use kit::{DataSubject, Entity as _, PersonalData as _};
 use ports::requests::shared_records::receipts;
 use proto_api::v1::ErrorReason;
 
+use crate::edit::service_test::{comment, reply};
 use crate::fixture_test::{FELIX, FOREIGN_QUEUE, Fixture, GRACE, address, customer};
-use crate::service_test::{comment, reply};
 use crate::stored::TicketRecord;
 use crate::v1::*;
 use crate::views::node_test::private;

@@ -7,9 +7,9 @@ use kit::{DataSubject, Entity as _, Era, PersonalData as _, Retention};
 use platform::Random;
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::edit::service_test::DAY;
 use crate::fixture_test::{Fixture, GRACE, address};
 use crate::integration::deletions::KEPT_MS;
-use crate::service_test::DAY;
 use crate::stored::{DeletedTicket, TicketRecord};
 use crate::v1::*;
 use crate::views::node_test::{self, Node, TRAVEL};

@@ -5,9 +5,9 @@ use ports::requests::errors::not_found;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 
 use crate::Tickets;
+use crate::conversation::threads::Located;
 use crate::integration::external_id::{self, Claim};
 use crate::stored::TicketRecord;
-use crate::threads::Located;
 
 /// The limit of `CreateTicketRequest.external_id`.
 const BYTES_MAX: usize = 255;

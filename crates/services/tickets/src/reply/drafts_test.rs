@@ -4,9 +4,9 @@ use kit::{DataSubject, PersonalData as _, Transaction};
 use proto_api::v1::ErrorReason;
 
 use crate::conversation::sync_test::answer;
+use crate::edit::service_test::list;
 use crate::fixture_test::{Fixture, GRACE, address};
 use crate::reply::mail_test::{ANN, deliver, mail, person, reply_with, to};
-use crate::service_test::list;
 use crate::stored::{DraftRecord, TicketRecord};
 use crate::v1::{TicketStatus as Status, *};
 

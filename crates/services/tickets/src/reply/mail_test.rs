@@ -9,8 +9,8 @@ use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Principal, Role};
 use ticket_clock::WaitState;
 
 use crate::conversation::sync_test::answer;
+use crate::edit::service_test::{DAY, list, office_policy};
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
-use crate::service_test::{DAY, list, office_policy};
 use crate::v1::{TicketStatus as Status, *};
 
 pub(crate) const ANN: &str = "ann@example.com";

@@ -2,12 +2,12 @@
 
 use proto_api::v1::author::Kind as By;
 
+use crate::edit::service_test::list;
 use crate::fixture_test::{Fixture, GRACE};
 use crate::model::Correspondents;
 use crate::reply::mail::mailboxes;
 use crate::reply::mail_test::{ANN, deliver, mail, person, reply_with};
 use crate::rules::rules_test::{replying, rule};
-use crate::service_test::list;
 use crate::v1::*;
 
 const HELP: &str = "help";

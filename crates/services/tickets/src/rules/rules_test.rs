@@ -6,10 +6,10 @@ use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal, Priority, Role};
 
 use crate::conversation::sync_test::{answer, ask};
+use crate::edit::service_test::{DAY, changes, list};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER};
 use crate::reply::mail_test::{ANN, deliver, mail};
 use crate::rules::STREAK_MAX;
-use crate::service_test::{DAY, changes, list};
 use crate::v1::{ConditionField as Field, RuleTrigger as Trigger, TicketStatus as Status, *};
 
 /// An endpoint of the `webhooks` service.

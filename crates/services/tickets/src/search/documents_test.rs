@@ -7,10 +7,10 @@ use kit::{Entity as _, Returned, Snapshot, Transaction};
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 
 use crate::Shared;
+use crate::edit::service_test::{comment, list};
 use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
 use crate::model::policy::format_id;
 use crate::search::query::{Search, SearchHit, SearchHits, SearchQuery, SearchSource as _};
-use crate::service_test::{comment, list};
 use crate::stored::TicketRecord;
 use crate::v1::*;
 use crate::views::criteria::Criteria;

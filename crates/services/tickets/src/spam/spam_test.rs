@@ -6,10 +6,10 @@ use kit::block_list::Blocked;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 
+use crate::edit::service_test::DAY;
 use crate::fixture_test::{Fixture, GRACE, address, staff};
 use crate::reply::mail_test::{ANN, deliver, mail};
 use crate::rules::rules_test::{condition, rule, tagging};
-use crate::service_test::DAY;
 use crate::v1::{TicketStatus as Status, *};
 
 const WEB: &str = "web-us";

@@ -7,9 +7,9 @@ use proto_api::v1::ErrorReason;
 use tokio::time::sleep;
 use types::version::{FIRST_VERSION, VERSION_11};
 
+use crate::edit::service_test::{DAY, list};
 use crate::fixture_test::{FELIX, Fixture, GRACE, address};
 use crate::search::documents_test::with_index;
-use crate::service_test::{DAY, list};
 use crate::stored::{BlockRecord, SavedViews};
 use crate::v1::*;
 
