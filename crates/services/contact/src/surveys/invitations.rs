@@ -2,7 +2,7 @@
 //!
 //! Invariant: each resolution of a ticket has at most one invitation, and one survey.
 
-use channels::{OutboxMessage, Purpose};
+use channels::{OutboxMessage, Purpose, Threads as _};
 use kit::wording::locales;
 use kit::{
     DAY_MS, DataClass, Entity as _, HOUR_MS, Transaction, contended, has_ended, is_built_in,
