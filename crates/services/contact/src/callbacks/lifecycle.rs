@@ -162,7 +162,7 @@ impl PersonalData for Lifecycle {
 
     /// Anyone can ask for a call to any number.
     async fn holders(&self, address: &str) -> Result<Vec<AddressHolder>, Refusal> {
-        let callbacks = self.0.with_address::<Callback>(address).await?;
+        let callbacks = customers::with_address::<Callback>(&self.0, address).await?;
         let holder = |(_, found): (u32, Stored<Callback>)| AddressHolder {
             identity: Address { account: found.value.account, customer: found.value.customer },
             usage: AddressUse::Unconfirmed,
@@ -172,7 +172,7 @@ impl PersonalData for Lifecycle {
 
     /// A callback is nothing without its number.
     async fn forget(&self, address: &str) -> Result<(), Refusal> {
-        for (cell, found) in self.0.with_address::<Callback>(address).await? {
+        for (cell, found) in customers::with_address::<Callback>(&self.0, address).await? {
             let mut writes = Transaction::default();
             writes.delete::<Callback>(&found.value.conversation_id);
             self.0.store.commit(cell, writes).await?;
@@ -181,7 +181,7 @@ impl PersonalData for Lifecycle {
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
-        self.0.identify_addresses::<Callback>(search).await
+        customers::identify_addresses::<Callback>(&self.0, search).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
