@@ -1,5 +1,6 @@
 //! Tests of the service's behavior, through its RPCs, its worker and its timers.
 
+use kit::PersonalData as _;
 use kit::{DataSubject, MINUTE_MS};
 use proto_api::v1::ErrorReason::{
     AccountNotFound, Conflict, FieldInvalid, MessageEmpty, NotAllowed, NotFound, PermissionDenied,

@@ -450,7 +450,7 @@ mod tests {
     async fn record_index_that_cannot_keep_up_with_writes_is_still_searched() {
         let env = platform::memory::env(1);
         let (context, _memory) = kit::testing::context(env, platform::config::Config::default());
-        let indexes = Indexes::start(&context);
+        let indexes = Indexes::start(&context, Weak::<crate::Tickets>::new());
         let view = View::of(fulltext::Index::in_memory().unwrap());
         let running = indexes.get_or_start(1, "notes", || Overloaded(Some(view)));
         sleep(Duration::from_secs(86_400)).await;
