@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cell::router::{AgentPlans, parse_hours};
 use opening_hours::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use ports::requests::access::staff_scope::StaffScope;
 use ports::requests::limits;
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
+use router::{AgentPlans, parse_hours};
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
 use types::time_units::HOUR_MS;
@@ -48,7 +48,7 @@ pub(crate) fn shifts(
     request: &ListShiftsRequest,
     scope: &StaffScope,
 ) -> ListShiftsResponse {
-    let roster = cell::router::roster(&of.config);
+    let roster = router::roster(&of.config);
     let mut listed = of.config.agents.iter().filter(|(name, profile)| {
         let is_planned =
             profile.shift.is_some() || plans.has_schedule(name) || profile.pool == Pool::Reserve;

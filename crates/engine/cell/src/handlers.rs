@@ -145,7 +145,7 @@ impl LeaderHandler {
     }
 
     /// Returns the source of the wait estimates that the cell's customers currently see.
-    pub fn wait_estimator(&self) -> Arc<dyn crate::router::EwtSource> {
+    pub fn wait_estimator(&self) -> Arc<dyn crate::router_task::EwtSource> {
         self.positions.clone()
     }
 

@@ -3,7 +3,7 @@
 //! - [`handlers`] checks it, and converts it to a command of the ACD.
 //! - [`actors`] orders the commands of each conversation, batches them into log entries, and
 //!   streams the events.
-//! - [`router`] finds agents in other cells, and estimates waits.
+//! - [`router_task`] runs the `router`, which finds agents in other cells.
 //!
 //! [`requests`] has what the edge shares with the handlers, such as the wording of the ACD's
 //! refusals.
@@ -14,4 +14,4 @@
 pub mod actors;
 pub mod handlers;
 pub mod requests;
-pub mod router;
+pub mod router_task;

@@ -496,10 +496,10 @@ impl CellHost {
         id: CellId,
         stop: CancellationToken,
         handle: CellHandle,
-        ewt: Arc<dyn cell::router::EwtSource>,
+        ewt: Arc<dyn cell::router_task::EwtSource>,
     ) -> Task<()> {
         let deps = &self.shared.deps;
-        cell::router::start(cell::router::RouterDeps {
+        cell::router_task::start(cell::router_task::RouterDeps {
             cell: id,
             env: deps.env.clone(),
             handle,

@@ -182,7 +182,7 @@ pub enum WhatIfError {
 /// # Errors
 /// Returns every validation error with its line and column.
 pub fn routing_config(text: &str) -> Result<RoutingConfig, WhatIfError> {
-    codec::routing_toml::parse_with(text, cell::router::validate_routing_config).map_err(|errors| {
+    codec::routing_toml::parse_with(text, router::validate_routing_config).map_err(|errors| {
         let summary = errors.iter().map(|fault| {
             let suggestion = fault.suggestion.as_ref();
             let suggestion = suggestion

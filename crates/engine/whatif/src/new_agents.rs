@@ -1,7 +1,7 @@
 //! Adds agents who exist only in the changed routing configuration.
 //!
 //! They have no recorded logins, so each is on duty from the start to the end of every configured
-//! shift. Recorded agents come from `recording`. `cell::router` and `acd` handle work that is open
+//! shift. Recorded agents come from `recording`. `router` and `acd` handle work that is open
 //! when a shift ends.
 
 use opening_hours::ShiftStatus as Shift;
@@ -17,7 +17,7 @@ pub(crate) fn add_new_agents(
     config: &RoutingConfig,
     names: &[&AgentId],
 ) {
-    let roster = cell::router::roster(config);
+    let roster = router::roster(config);
     let start_ms = recording.start_wall_ms;
     let workload = &mut recording.workload;
     let last = workload.customers.last();

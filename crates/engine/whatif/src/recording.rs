@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use acd::command::{Entry, RoutingHookResult};
 use acd::{Applied, Cell};
-use cell::router::intake_rules;
+use router::intake_rules;
 use ticket_clock::ReplyWait;
 use topology::ControlStateMachine;
 use types::ids::{AgentId, CellId, ConversationId};

@@ -21,10 +21,10 @@ use acd::conversation::Conversation;
 use acd::conversation::ticket_routing::Assignee;
 use acd::event::Event as AcdEvent;
 use acd::{Applied, Cell};
-use cell::router::parse_all_hours;
-use cell::router::step::{ActionOutcome, POLL_INTERVAL_MS, RouterAction};
 use opening_hours::Hours;
 use platform::Random;
+use router::parse_all_hours;
+use router::step::{ActionOutcome, POLL_INTERVAL_MS, RouterAction};
 use types::ids::{AgentId, ConversationId, CustomerKey, HoursId, RequestId};
 use types::routing_config::RoutingConfig;
 

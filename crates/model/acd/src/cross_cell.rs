@@ -13,7 +13,7 @@
 //! Invariants: requests are numbered without gaps for each pair of cells. Only a release frees a
 //! reservation, and a released request stays released even if messages arrive late or twice.
 //!
-//! `cell::router` chooses which cell to send a request to, and the leader sends the messages.
+//! `router` chooses which cell to send a request to, and the leader sends the messages.
 
 mod abandoned_cell;
 mod exchange;

@@ -114,7 +114,7 @@ pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
         reason: "messages are plain data that tools must be able to read without a network stack",
     },
     ForbiddenDeps {
-        crates: &["cell", "services/", "api"],
+        crates: &["cell", "router", "services/", "api"],
         except: &[],
         forbidden: &["raft", "storage", "openraft", "sled"],
         reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
@@ -123,7 +123,7 @@ pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
         crates: &["ports", "services/"],
         // It parses the active `routing.toml` with `codec`.
         except: &["auth"],
-        forbidden: &["acd", "cell", "topology", "codec"],
+        forbidden: &["acd", "cell", "router", "topology", "codec"],
         reason: "a change to the engine must not rebuild the services",
     },
 ];

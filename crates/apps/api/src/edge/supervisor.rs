@@ -283,7 +283,7 @@ impl Edge {
         }
         let config = self.stats_source().routing_config().ok_or_else(no_routing_config)?;
         let scope = StaffScope::of(call.principal.as_deref());
-        let plans = cell::router::AgentPlans::read(&self.stats_source().control_records());
+        let plans = router::AgentPlans::read(&self.stats_source().control_records());
         Ok(shifts::shifts(&config, &plans, &request, &scope))
     }
 

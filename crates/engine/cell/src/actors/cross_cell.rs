@@ -4,7 +4,7 @@
 //! node can reach a silent agent's edge, which determines whether the silence is attributed to an
 //! outage. Reconciliation requests are answered by a linearizable read.
 //!
-//! `crate::router` sends the messages, and `acd::cross_cell` determines which are due.
+//! `router` sends the messages, and `acd::cross_cell` determines which are due.
 
 use std::collections::BTreeMap;
 

@@ -34,7 +34,7 @@ use types::ids::{CellId, Session};
 use super::LeaderHandler;
 use crate::handlers::convert;
 use crate::requests::action_error;
-use crate::router::reports::{answer_load_query, answer_queue_query};
+use router::reports::{answer_load_query, answer_queue_query};
 
 /// Declares the methods that other cells and the control group call.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {

@@ -41,7 +41,7 @@ pub fn parse_with_placement(
     misplaced: impl Fn(&RoutingConfig) -> Vec<topology::RoutingValidationError>,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
     let further = |config: &RoutingConfig| {
-        [crate::router::validate_routing_config(config), misplaced(config)].concat()
+        [router::validate_routing_config(config), misplaced(config)].concat()
     };
     codec::routing_toml::parse_with(text, further).map_err(faults)
 }

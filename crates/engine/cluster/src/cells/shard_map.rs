@@ -264,7 +264,7 @@ impl ControlPeerCells {
     }
 }
 
-impl cell::router::CellDirectory for ControlPeerCells {
+impl cell::router_task::CellDirectory for ControlPeerCells {
     fn cells(&self) -> Vec<CellId> {
         let mut cells = running(&self.control);
         cells.retain(|id| *id != self.cell);
@@ -426,7 +426,7 @@ mod tests {
 
     #[test]
     fn peer_cells_are_the_other_running_cells() {
-        use cell::router::CellDirectory as _;
+        use cell::router_task::CellDirectory as _;
         let mut state = two_cells(&account());
         let (sender, control) = watch::channel(Arc::new(state.clone()));
         let control_sync = ControlSync(watch::channel(true).1);

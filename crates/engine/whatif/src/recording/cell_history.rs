@@ -14,7 +14,7 @@ use acd::command::{AgentAssignment, AgentStatus, Command, Entry, Open, RoutingHo
 use acd::conversation::{Conversation, Ending, Phase};
 use acd::event::{CounterDelta, Event};
 use acd::{Applied, State};
-use cell::router::intake_rules::EarlierConversation;
+use router::intake_rules::EarlierConversation;
 use types::ids::{
     AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, LanguageId, LogIndex,
     QueueId, RoutingConfigVersion, Sequence, SiteId,

@@ -1,14 +1,14 @@
 //! Tracks customers' earlier conversations, for intake rules that depend on contact history.
 //!
 //! It keeps as many per customer as a leader would consider, newest first. `cell_history` decides
-//! how far back to record, and `cell::router` evaluates the rules.
+//! how far back to record, and `router` evaluates the rules.
 
 use std::collections::BTreeMap;
 
 use acd::RECENT_CONVERSATIONS_MAX;
 use acd::command::Open;
 use acd::conversation::Conversation;
-use cell::router::intake_rules::EarlierConversation;
+use router::intake_rules::EarlierConversation;
 use types::ids::{AccountId, ConversationId, CustomerKey};
 
 /// Ended conversations, by customer.

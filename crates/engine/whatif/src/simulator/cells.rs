@@ -11,8 +11,8 @@ use acd::command::{Command, Entry};
 use acd::invariants::InvariantChecker;
 use acd::state::checkpoint::Digest;
 use acd::{Applied, Cell};
-use cell::router::OutboxCache;
-use cell::router::step::Router;
+use router::OutboxCache;
+use router::step::Router;
 use types::ids::{CellId, CellTime, LogIndex, RoutingConfigVersion};
 use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 

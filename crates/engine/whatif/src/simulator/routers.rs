@@ -7,8 +7,8 @@ use std::cell::RefCell;
 
 use acd::command::Command;
 use acd::command::reply::{CommandResult, Reply};
-use cell::router::reports::{Loads, QueueReport};
-use cell::router::step::{
+use router::reports::{Loads, QueueReport};
+use router::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, RouterAction, RouterInputs,
 };
 
@@ -62,7 +62,7 @@ impl Simulator<'_> {
             },
             rates: &|queue| estimators.borrow_mut().pace(&self.cells, at, self.now_ms, queue),
             site_unhealthy: false,
-            plans: Some(&cell::router::AgentPlans::default()),
+            plans: Some(&router::AgentPlans::default()),
         });
         if !due.is_empty() || own.has_remote_eligible_work() || self.now_ms < self.awake_until_ms {
             let next_ms = router.next_poll_ms(self.now_ms);

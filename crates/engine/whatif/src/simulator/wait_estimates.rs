@@ -1,12 +1,12 @@
 //! The estimated wait times (EWT) that customers would be quoted, and their accuracy.
 //!
 //! As on a real leader, estimates come from a queue scan that is cached for one second. The
-//! estimator itself is in `cell::router`.
+//! estimator itself is in `router`.
 
 use std::collections::BTreeMap;
 
-use cell::router::ewt_estimator::{EwtEstimator, QueuePace, met};
-use cell::router::reports::{QueueReport, RemoteQueues};
+use router::ewt_estimator::{EwtEstimator, QueuePace, met};
+use router::reports::{QueueReport, RemoteQueues};
 use types::ids::{CellTime, QueueId};
 
 use super::cells::{SimulatedCell, cell_id};

@@ -3,7 +3,7 @@
 //!
 //! The commands are the same ones that the abandoned cell would have caused, so all of its
 //! reservations are released and no conversation keeps waiting for its agents. The control group
-//! records which cells are abandoned, and `cell::router` proposes the commands.
+//! records which cells are abandoned, and `router` proposes the commands.
 
 use std::collections::BTreeSet;
 

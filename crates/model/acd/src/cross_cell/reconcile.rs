@@ -2,7 +2,7 @@
 //!
 //! While both cells agree, reconciliation produces no commands, however late a reply arrives. If
 //! one cell has lost part of its log, the other ends the affected work with the commands that would
-//! normally end it. `cell::router` sends the queries and tracks how long a cell has been
+//! normally end it. `router` sends the queries and tracks how long a cell has been
 //! unreachable.
 
 use std::collections::BTreeMap;

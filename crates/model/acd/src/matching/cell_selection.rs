@@ -1,6 +1,6 @@
 //! The record of why a conversation went to one cell and not to another.
 //!
-//! The choice depends on load reports, which are not in the log. `cell::router` makes it, and logs
+//! The choice depends on load reports, which are not in the log. `router` makes it, and logs
 //! this record with its command. The record has a bounded size.
 
 use serde::Serialize;

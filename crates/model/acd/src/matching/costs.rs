@@ -3,7 +3,7 @@
 //!
 //! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
 //! same, the queue's normal strategy decides. The routing configuration defines the costs, and
-//! `cell::router` chooses the cell.
+//! `router` chooses the cell.
 
 use types::ids::{AgentId, QueueId};
 

@@ -1,7 +1,7 @@
 //! Read-only queries for cross-cell routing: which waiting conversations a remote agent could
 //! serve, and how much idle capacity this cell has.
 //!
-//! Conversations are returned in service order. `cell::router` chooses the target cell. See
+//! Conversations are returned in service order. `router` chooses the target cell. See
 //! `cross_cell` for the request protocol.
 
 use std::collections::BTreeSet;

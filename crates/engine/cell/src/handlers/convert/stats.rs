@@ -23,7 +23,7 @@ use super::agents::merge_agents;
 use super::kpis::{KpiTotals, load, longer_wait, merge_kpis, sum_load};
 use super::priorities::priority_to_api;
 use super::recent::{merge_recent, recent};
-use crate::router::EwtSource;
+use crate::router_task::EwtSource;
 
 /// Returns the statistics of a queue, or `None` if it does not exist. `waits` supplies the service
 /// rate for wait estimates.

@@ -5,7 +5,7 @@
 //! Each queue is scanned at most once per second, regardless of the number of readers. The estimate
 //! shown to a customer increases only if the previous one has elapsed, the queue had no agents, the leader
 //! changed, or it was given before other cells had reported their arrivals.
-//! `crate::router` computes the estimates and `customers::stream` sends them.
+//! `router` computes the estimates and `customers::stream` sends them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,8 +18,8 @@ use proto_api::v1::{ConversationSummary, WaitEstimate};
 use types::ids::{CellId, CellTime, ConversationId, LogIndex, QueueId};
 
 use crate::handlers::convert::{self, StateAt};
-use crate::router::ewt_estimator::{EwtEstimator, QueuePace, met};
-use crate::router::reports::{QueueReports, RemoteQueues};
+use router::ewt_estimator::{EwtEstimator, QueuePace, met};
+use router::reports::{QueueReports, RemoteQueues};
 
 /// How long the result of a queue scan is cached, in milliseconds.
 const SCAN_INTERVAL_MS: u64 = 1_000;
@@ -246,7 +246,7 @@ fn has_position(state: StateAt<'_>, found: &Conversation) -> bool {
     found.is_waiting() && !found.is_behind_live_chats() && !state.is_match_deferred(found.id)
 }
 
-impl crate::router::EwtSource for QueuePositions {
+impl crate::router_task::EwtSource for QueuePositions {
     fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> QueuePace {
         self.with(StateAt::new(state, now), queue, |scan| scan.pace)
     }

@@ -12,7 +12,7 @@ use acd::command::{IntakeMatches, Open};
 use types::routing_config::RoutingConfig;
 
 use crate::handlers::LeaderHandler;
-use crate::router::intake_rules::{self, IntakeMatcher, IntentModel};
+use router::intake_rules::{self, IntakeMatcher, IntentModel};
 
 /// The compiled matcher for first messages and customer history, or `None` if no queue selection
 /// (intake) rule depends on them.

@@ -12,7 +12,7 @@ use types::ids::{AgentId, CellId};
 
 use crate::handlers::LeaderHandler;
 use crate::handlers::customers::records::{erased_wall_ms_in, is_erased};
-use crate::router::intake_rules::EarlierConversation;
+use router::intake_rules::EarlierConversation;
 
 impl LeaderHandler {
     /// Returns the agent who last served the customer, if the queue uses last-agent routing. The

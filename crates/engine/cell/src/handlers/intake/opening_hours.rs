@@ -18,7 +18,7 @@ use types::routing_config::RoutingConfig;
 
 use crate::handlers::LeaderHandler;
 use crate::requests::acd_refusal as refused_by_domain;
-use crate::router::{parse_all_hours, parse_hours};
+use router::{parse_all_hours, parse_hours};
 
 /// Parsed opening hours by name. Entries that cannot be parsed are omitted.
 pub(crate) type OpeningHours = Arc<BTreeMap<HoursId, Arc<Hours>>>;

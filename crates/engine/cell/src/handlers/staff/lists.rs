@@ -27,7 +27,7 @@ use crate::handlers::convert::{self, StateAt};
 use crate::handlers::customers::queue_position::QueuePositions;
 use crate::handlers::staff::access::missing;
 use crate::requests::{acd_refusal as refused_by_domain, action_error};
-use crate::router::EwtSource as _;
+use crate::router_task::EwtSource as _;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
 pub(crate) fn declare(handlers: &mut Handlers<LeaderHandler>) {

@@ -3,7 +3,7 @@
 //!
 //! Invariant: an agent who became eligible for a conversation stays eligible. One entry updates at
 //! most `RECLASS_MAX` conversations, and the leader repeats the command for the rest.
-//! `cell::router` decides when to overflow.
+//! `router` decides when to overflow.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Cross-cell routing: makes the cells serve their conversations as one queue would.
 //!
-//! - `step` is a deterministic state machine that decides what to send to other cells, and `start`
-//!   runs it on a cell's leader. It also manages queue overflow and agent shifts.
+//! - `step` is a deterministic state machine that decides what to send to other cells.
+//!   It also manages queue overflow and agent shifts. `cell::router_task` runs it on a cell's
+//!   leader, and `whatif` under simulated time.
 //! - `placement` chooses the cells for each conversation, from the `reports` of the others.
 //! - `ewt` and `ewt_estimator` compute the estimated wait time of a queue.
 //! - `intake_rules` matches a customer's first message against the intake rules.
@@ -17,18 +18,15 @@ pub mod intake_rules;
 mod limits;
 mod outbox;
 mod overflow;
-mod pacing;
 mod peers;
 mod placement;
 mod plans;
 #[cfg(test)]
 mod plans_test;
 mod ranking;
-mod reconcile;
 pub mod reports;
 #[cfg(test)]
 mod residency_test;
-mod run;
 mod shifts;
 pub mod step;
 #[cfg(test)]
@@ -39,7 +37,6 @@ mod unresponsive_cell_test;
 pub use hours::{parse_all_hours, parse_hours, roster};
 pub use outbox::OutboxCache;
 pub use plans::AgentPlans;
-pub use run::{CellDirectory, EwtSource, RouterDeps, start};
 
 /// Returns the validation errors in a routing configuration's hours, keywords, patterns and intent
 /// phrases. The other crates leave these checks to this one because they require parsing.

@@ -16,9 +16,9 @@ use acd::{CellLoad, State};
 use types::ids::{CellId, QueueId};
 use types::routing_config::{OverflowTrigger, Pool, QUEUE_REINFORCEMENT, QueueConfig, Residency};
 
-use crate::router::ewt::WaitDistribution;
-use crate::router::reports::{LoadReport, WorkCategory};
-use crate::router::step::{ROUND_MS, RouterInputs};
+use crate::ewt::WaitDistribution;
+use crate::reports::{LoadReport, WorkCategory};
+use crate::step::{ROUND_MS, RouterInputs};
 
 /// Minimum time after raising the overflow level before it may be lowered, in milliseconds.
 const DWELL_MS: u64 = 60_000;
@@ -310,7 +310,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::router::ewt::{QueueRates, WaitTotals as Past};
+    use crate::ewt::{QueueRates, WaitTotals as Past};
 
     /// Returns a queue with one overflow step per element, each with the given queue depth trigger.
     fn crowds(crowds: &[Option<(u32, u32)>]) -> QueueConfig {

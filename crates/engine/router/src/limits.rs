@@ -11,7 +11,7 @@ use proto_internal::store::v1::AgentDevelopment;
 use types::ids::{SiteId, SkillId};
 use types::routing_config::{Level, RoutingConfig};
 
-use crate::router::step::RouterInputs;
+use crate::step::RouterInputs;
 
 /// Interval between checks, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;

@@ -54,7 +54,7 @@ impl AgentPlans {
     }
 
     /// Reads the plans again if their records have changed.
-    pub(crate) fn refresh(&mut self, records: &Records) {
+    pub fn refresh(&mut self, records: &Records) {
         if self.read_from != fingerprint(records) {
             *self = Self::read(records);
         }

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use acd::State;
 use types::ids::{CellId, CellTime, QueueId};
 
-use crate::router::ewt::{QueueRates, WaitTotals};
-use crate::router::reports::{QueueReport, RemoteQueues};
+use crate::ewt::{QueueRates, WaitTotals};
+use crate::reports::{QueueReport, RemoteQueues};
 
 /// Interval between samples of the queue's totals, in milliseconds. The estimate covers between one
 /// and two intervals.

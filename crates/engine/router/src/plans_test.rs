@@ -13,8 +13,8 @@ use types::ids::AgentId;
 use types::routing_config::RoutingConfig;
 use types::time_units::{HOUR_MS, MINUTE_MS};
 
-use crate::router::step_test::RouterFixture;
-use crate::router::{AgentPlans, roster};
+use crate::step_test::RouterFixture;
+use crate::{AgentPlans, roster};
 
 const ANNA: &str = "anna-becker";
 

@@ -14,7 +14,7 @@ use proto_internal::raft::v1::{ReconcileReservationsRequest, ReservedAgent};
 use tokio::time::sleep;
 use types::ids::{CellId, CellTime};
 
-use crate::router::run::RouterDeps;
+use super::RouterDeps;
 
 /// Interval between requests to each cell that shares remote agent requests or reservations with
 /// this one. It matches the agent heartbeat interval.

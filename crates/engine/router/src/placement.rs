@@ -18,10 +18,10 @@ use acd::{CellLoad, FreeAgent};
 use mutants::mutant;
 use types::ids::{AgentId, CellId, ConversationId, OfferId, QueueId};
 
-use crate::router::peers::Peers;
-use crate::router::ranking::{Claim, OfferEffect, project, sort_key};
-use crate::router::reports::WorkCategory;
-use crate::router::step::RouterInputs;
+use crate::peers::Peers;
+use crate::ranking::{Claim, OfferEffect, project, sort_key};
+use crate::reports::WorkCategory;
+use crate::step::RouterInputs;
 
 /// The fewest and the most conversations of one category that wait in other cells. The upper half of
 /// a window has to last while the lower half is refilled, which takes about a second.

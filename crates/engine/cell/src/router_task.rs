@@ -3,6 +3,9 @@
 //! It is only active on the serving leader, and every action completes or times out. `step` decides
 //! what to send and when, and `placement` picks the cells.
 
+mod pacing;
+mod reconcile;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,15 +30,15 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
+use self::pacing::Pacer;
 use crate::actors::CellHandle;
-use crate::router::ewt_estimator::QueuePace;
-use crate::router::outbox::OutboxCache;
-use crate::router::pacing::Pacer;
-use crate::router::plans::AgentPlans;
-use crate::router::reports::{
+use router::AgentPlans;
+use router::OutboxCache;
+use router::ewt_estimator::QueuePace;
+use router::reports::{
     CATEGORIES_PER_REQUEST_MAX, Loads, QueueReports, WorkCategory, queue_reports_from_wire,
 };
-use crate::router::step::{
+use router::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, Router, RouterAction, RouterInputs,
 };
 
@@ -141,7 +144,7 @@ impl RouterTask {
             let now_ms = self.now_ms();
             let sleep_ms = self.router.next_poll_ms(now_ms) - now_ms;
             let round_at = now + Duration::from_millis(sleep_ms.max(POLL_INTERVAL_MS));
-            let round = Duration::from_millis(crate::router::step::ROUND_MS);
+            let round = Duration::from_millis(router::step::ROUND_MS);
             let round_at = round_at.min(self.deps.env.timer_clock.next_poll(round));
             let pause = pacer.pause_after(began.elapsed());
             tokio::select! {

@@ -13,8 +13,8 @@ use proto_internal::raft::v1 as wire;
 use types::ids::{CellId, CellTime, ChannelId, QueueId};
 use types::routing_config::{Priority, Residency};
 
-use crate::router::ewt::WaitTotals;
-use crate::router::overflow::QueueLoad;
+use crate::ewt::WaitTotals;
+use crate::overflow::QueueLoad;
 
 /// Age after which a cell's report is ignored, in milliseconds.
 pub(crate) const REPORT_TTL_MS: u64 = 5_000;
@@ -22,7 +22,7 @@ pub(crate) const REPORT_TTL_MS: u64 = 5_000;
 /// lost with their site, which takes this long to notice. The cell still grants queued requests.
 const NEW_LEADER_MS: u64 = 4_000;
 /// Maximum number of work categories in one query for another cell's load.
-pub(crate) const CATEGORIES_PER_REQUEST_MAX: usize = 256;
+pub const CATEGORIES_PER_REQUEST_MAX: usize = 256;
 /// A run of waiting chats is at most this fraction of those before it, so a position that is counted
 /// from runs is exact up to 32, and at most 6% too high beyond that.
 const RUN_DIVISOR: u32 = 16;
@@ -58,7 +58,7 @@ impl WorkCategory {
         KindOfWork { queue, channel, overflow_steps: *overflow_level, residency }
     }
 
-    pub(crate) fn to_wire(&self) -> wire::WorkKind {
+    pub fn to_wire(&self) -> wire::WorkKind {
         wire::WorkKind {
             queue: self.queue.to_string(),
             channel: self.channel.to_string(),
@@ -267,7 +267,7 @@ pub fn answer_queue_query(state: &State, now: CellTime) -> wire::QueueReportsRes
 }
 
 /// Decodes another cell's queues. Returns `None` if the response is malformed.
-pub(crate) fn queue_reports_from_wire(sent: &wire::QueueReportsResponse) -> Option<QueueReports> {
+pub fn queue_reports_from_wire(sent: &wire::QueueReportsResponse) -> Option<QueueReports> {
     let queues = sent.queues.iter().map(|sent| {
         let line = sent.line.iter().map(|run| {
             let priority = priority(run.priority).ok()??;
@@ -343,7 +343,7 @@ impl RemoteQueues {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::router::step_test::{RouterFixture, WEST};
+    use crate::step_test::{RouterFixture, WEST};
 
     #[test]
     fn chats_ahead_are_counted_exactly_near_the_head_and_closely_behind_it() {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::router::step::ROUND_MS;
+use router::step::ROUND_MS;
 
 /// The time that the router pauses, as a multiple of the time spent polling. Polls therefore take
 /// a fifth of the thread, until the pause reaches [`PAUSE_MAX`].

@@ -32,7 +32,7 @@ pub(super) const SOUTH: CellId = CellId(3);
 /// A test fixture with a cell and its router.
 pub(super) struct RouterFixture {
     pub(super) cell: Cell,
-    pub(super) plans: Option<crate::router::AgentPlans>,
+    pub(super) plans: Option<crate::AgentPlans>,
     pub(super) router: Router,
     pub(super) at_ms: u64,
     /// The rates reported for every queue.
@@ -68,7 +68,7 @@ impl RouterFixture {
     pub(super) fn from_config(config: RoutingConfig) -> Self {
         let mut fixture = Self {
             cell: Cell::new(CellId(1)),
-            plans: Some(crate::router::AgentPlans::default()),
+            plans: Some(crate::AgentPlans::default()),
             router: Router::default(),
             at_ms: 10_000,
             rates: None,

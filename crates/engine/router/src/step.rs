@@ -19,14 +19,14 @@ use acd::cross_cell::{
 use types::ids::{AgentId, CellId, CellTime, ConversationId, OfferId, QueueId, SiteId};
 use types::routing_config::Residency;
 
-use crate::router::ewt_estimator::QueuePace;
-use crate::router::limits::LimitTracker;
-use crate::router::overflow::{OverflowController, overflow_categories};
-use crate::router::peers::{Peers, REPORT_INTERVAL_MS};
-use crate::router::placement::{Knowledge, Placement, WINDOWS_MAX, Window, place, site_cost_ms};
-use crate::router::plans::AgentPlans;
-use crate::router::reports::{Loads, QueueReports, WorkCategory};
-use crate::router::shifts::ShiftTracker;
+use crate::ewt_estimator::QueuePace;
+use crate::limits::LimitTracker;
+use crate::overflow::{OverflowController, overflow_categories};
+use crate::peers::{Peers, REPORT_INTERVAL_MS};
+use crate::placement::{Knowledge, Placement, WINDOWS_MAX, Window, place, site_cost_ms};
+use crate::plans::AgentPlans;
+use crate::reports::{Loads, QueueReports, WorkCategory};
+use crate::shifts::ShiftTracker;
 
 /// Maximum interval between polls, in milliseconds. The router also polls after each state change,
 /// but at most once per `POLL_INTERVAL_MS`.

@@ -17,8 +17,8 @@ use types::ids::{AgentId, QueueId, RoutingConfigVersion};
 use types::routing_config::{Pool, QueueConfig, RoutingConfig};
 use types::time_units::HOUR_MS;
 
-use crate::router::hours::roster;
-use crate::router::step::RouterInputs;
+use crate::hours::roster;
+use crate::step::RouterInputs;
 
 /// Interval between shift checks, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
@@ -196,7 +196,7 @@ mod tests {
     use types::routing_config::HoursConfig;
 
     use super::*;
-    use crate::router::hours::parse_hours;
+    use crate::hours::parse_hours;
 
     /// Midnight UTC on Saturday, 2026-12-19.
     const MIDNIGHT_MS: u64 = 20_806 * 24 * HOUR_MS;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::ids::{CellId, QueueId};
 use types::routing_config::Priority;
 
-use crate::router::reports::{LoadReport, Loads, QueueReports, WaitingRun, WorkCategory};
+use crate::reports::{LoadReport, Loads, QueueReports, WaitingRun, WorkCategory};
 
 /// Interval between queries that no conversation waits for, in milliseconds.
 pub(crate) const REPORT_INTERVAL_MS: u64 = 1_000;
