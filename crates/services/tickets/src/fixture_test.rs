@@ -199,7 +199,7 @@ impl Fixture {
     }
 
     pub(crate) fn with(config: platform::config::Config) -> Self {
-        let mut node = TestNode::new(platform::memory::env(1), config);
+        let node = TestNode::new(platform::memory::env(1), config);
         node.set_routing(SAMPLE_ROUTING);
         let office = HoursConfig {
             time_zone: "UTC".to_owned(),
