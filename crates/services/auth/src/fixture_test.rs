@@ -84,7 +84,8 @@ impl Node {
         Self { node, lower, audit, authenticator, is_leaving, routing, address: Mutex::default() }
     }
 
-    fn deps(&self) -> AuthDeps {
+    /// Returns the dependencies of a node outside dev mode.
+    pub(crate) fn deps(&self) -> AuthDeps {
         AuthDeps {
             audit: self.audit.clone(),
             customers: self.lower.customers.clone(),

@@ -301,6 +301,8 @@ impl kit::Job for Puller {
 
 #[cfg(test)]
 mod tests {
+    use kit::Entity as _;
+
     use super::*;
 
     #[test]

@@ -1,9 +1,9 @@
 //! Tests of staff users, sign-in and the second factor.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kit::{CONTROL_GROUP, Transaction};
+use ports::Authenticator as _;
 use proto_api::v1::ErrorReason::{
     AlreadyExists, ClusterForming, FieldInvalid, NotAllowed, QuorumLost, SecondFactorRequired,
     Unauthenticated,
@@ -181,12 +181,7 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
     let dev = Node::start(1, true).await;
     let token = dev.sign_in("admin", "dev", "").await.unwrap();
     assert_eq!((dev.refusal(&token), dev.refusal("dev")), (None, None));
-    let deps = crate::AuthDeps {
-        audit: dev.audit.clone(),
-        dev_credentials: false,
-        is_staying: Arc::new(|| true),
-        has_format_11: Arc::new(|| true),
-    };
+    let deps = dev.deps();
     let production = crate::register(&dev.context, &mut Default::default(), deps).await.unwrap();
     assert_eq!(reason(production.authenticate(&token)), Some(Unauthenticated));
     let refused = production.authenticate("dev").unwrap_err();
