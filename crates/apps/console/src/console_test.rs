@@ -137,7 +137,7 @@ impl PeerHandler for UpgradedNode {
 
 #[tokio::test]
 async fn asset_of_another_version_comes_from_a_node_that_runs_it() {
-    let (mut context, _) =
+    let (mut context, memory) =
         testing::context(platform::memory::env(1), platform::config::Config::default());
     let cluster = testing::MemoryCluster::default();
     cluster.nodes.lock().push(testing::reachable_node("iad-n1", "iad"));
