@@ -77,12 +77,8 @@ pub struct Reporting {
     sampling: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Adds the service to a node.
-pub(crate) fn register(
-    context: &ServiceContext,
-    registry: &mut Registry,
-    deps: Deps,
-) -> Arc<Reporting> {
+/// Adds the service to a node. [`crate::register`] also adds those that build on it.
+pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -> Arc<Reporting> {
     context.names_sites(export::subscriptions::rename_site, |report, _| {
         let name = &report.name;
         Some(format!("the report subscription {name} is limited to the site: change or delete it"))

@@ -114,7 +114,13 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
     let (random, count) = (env.random.fork(), u64::from(args.conversations));
     let (context, memory) = testing::context(env, platform::config::Config::default());
     let (mut registry, staff) = (Registry::default(), Arc::new(FixedStaff(&[])));
-    reports::reporting::register(&context, &mut registry, staff, Arc::new(OneNode));
+    let channels = testing::as_neighbor(&context, &mut registry, |context, registry| {
+        let files = files::register(context, registry);
+        let customers = customers::register(context, registry);
+        channels::register(context, registry, files, customers, Vec::new())
+    });
+    let deps = reports::Deps { staff, placement: Arc::new(OneNode), channels };
+    reports::reporting::register(&context, &mut registry, deps);
     Runner::start(&context, registry.workers, registry.jobs);
     let cell = context.store.replica(1).context("the cell is missing")?;
     // The last day is not over, so the conversations span one day less.
