@@ -1,7 +1,7 @@
 //! Tests `antiphon site replace` after the permanent loss of a site's node.
 //!
 //! A single command performs the replacement and returns once the dead node is removed.
-//! `cluster::control_plane` tests the choice of successors, and `chaos` tests the effect on
+//! `control_plane` tests the choice of successors, and `chaos` tests the effect on
 //! customers.
 
 use anyhow::ensure;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use api::{AccessControl, Edge, EdgeDeps, StreamRegistry};
 use cluster::archive::NodeArchive;
-use cluster::bootstrap::NodeError;
 use cluster::cells::group_markers::{self, GroupStartContext};
 use cluster::cells::intake_hook::IntakeHookClient;
 use cluster::cells::leader_balancer::LeaderBalancer;
@@ -19,12 +18,6 @@ use cluster::cells::reads::ScopedClient;
 use cluster::cells::record_store::{ClusterRecords, ControlReplica};
 use cluster::cells::shard_map::{ControlShardMap, ControlSync};
 use cluster::cells::{CellHost, CellHostDeps};
-use cluster::control_plane::handler::ControlHandler;
-use cluster::control_plane::observations::PeerObservations;
-use cluster::control_plane::reconcile::{Reconciler, ReconcilerState};
-use cluster::control_plane::sites::SiteMonitor;
-use cluster::control_plane::watcher::{self, AdvertisedAddresses};
-use cluster::control_plane::{BootstrapSpec, Proposer};
 use cluster::control_state::{
     CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch, RoutingConfigWatch,
     control_machine,
@@ -40,15 +33,22 @@ use cluster::node_admin::drill::DrillRegistry;
 use cluster::node_admin::isolation::NetworkIsolation;
 use cluster::node_admin::{LocalNodeAdmin, NodeAdminDeps};
 use cluster::spool::{Spool, SpoolDeps};
-use cluster::status::cluster::{ClusterView, NodeRealtimeStats};
-use cluster::status::metrics::{MetricsCollector, NodeLabels};
-use cluster::status::probes::readiness::{ReadinessMonitor, ReadinessState};
-use cluster::status::{NodeStatus, StatusAggregator};
 use cluster::verify::live::{LocalVerification, VerifyJobs, VerifySources};
+use control_plane::handler::ControlHandler;
+use control_plane::observations::PeerObservations;
+use control_plane::reconcile::{Reconciler, ReconcilerState};
+use control_plane::sites::SiteMonitor;
+use control_plane::watcher::{self, AdvertisedAddresses};
+use control_plane::{BootstrapSpec, Proposer};
 use kit::{ServiceContext, Store, Vault};
 use listener::{
     Health, ListenAddresses, ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSet,
 };
+use node::bootstrap::NodeError;
+use node::status::cluster::{ClusterView, NodeRealtimeStats};
+use node::status::metrics::{MetricsCollector, NodeLabels};
+use node::status::probes::readiness::{ReadinessMonitor, ReadinessState};
+use node::status::{NodeStatus, StatusAggregator};
 use platform::config::{Config, LiveConfig};
 use platform::telemetry::http_admin;
 use platform::telemetry::log::LogHandles;
@@ -200,7 +200,7 @@ struct NodeServices {
     scoped_client: Arc<ScopedClient>,
     control_sync: ControlSync,
     site_uses: kit::SiteUses,
-    queue_tickets: cluster::control_plane::QueueTicketsSlot,
+    queue_tickets: control_plane::QueueTicketsSlot,
 }
 
 /// Dependencies that the enclosing process supplies to a node.
@@ -212,7 +212,7 @@ pub(crate) struct NodeDeps {
     /// The clock behind `env.clock`.
     pub(crate) clock: Arc<ClusterClock>,
     /// The expiry of the API certificate.
-    pub(crate) certificate: Arc<cluster::bootstrap::api_tls::CertificateExpiry>,
+    pub(crate) certificate: Arc<node::bootstrap::api_tls::CertificateExpiry>,
     /// The API port's certificates, if the node obtains them by ACME.
     pub(crate) acme_tls: Option<listener::ApiTls>,
     /// The time at which node startup began.
@@ -275,7 +275,7 @@ fn services(
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
     let site_uses = kit::SiteUses::default();
-    let queue_tickets = cluster::control_plane::QueueTicketsSlot::default();
+    let queue_tickets = control_plane::QueueTicketsSlot::default();
     let handler = ControlHandler {
         proposer: proposer.clone(),
         cells: cells.clone(),
@@ -304,9 +304,9 @@ fn services(
         wal: storage.wal.clone(),
         guard: storage.guard.clone(),
         observations: PeerObservations::default(),
-        control_lag: cluster::status::ControlLag::default(),
+        control_lag: node::status::ControlLag::default(),
         clock: deps.clock.clone(),
-        stalls: cluster::status::Stalls::default(),
+        stalls: node::status::Stalls::default(),
         problems: ports::Problems::default(),
         spool: spool.clone(),
         drills,
@@ -680,7 +680,7 @@ fn serve_admin(
     let node_status = &inner.node_status;
     let metrics = MetricsCollector {
         status: node_status.clone(),
-        registry: cluster::status::metrics::registry(
+        registry: node::status::metrics::registry(
             features.metrics.clone(),
             node_status,
             &rpc,
@@ -1018,7 +1018,7 @@ fn connection_limits(config: &Config, memory_bytes: Option<u64>) -> RuntimeLimit
 fn method_table(edge: &Edge, features: &Services) -> MethodTable {
     let mut methods = edge.method_table();
     methods.extend(&features.methods);
-    methods.add_routed(&cluster::control_plane::handler::HANDLERS);
+    methods.add_routed(&control_plane::handler::HANDLERS);
     methods.add_routed(&cluster::node_admin::HANDLERS);
     methods
 }

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use channel_adapter::AdapterFactory;
-use cluster::bootstrap::{InitOptions, NodeError, init};
 use cluster::node_admin::ProcessHandles;
 use futures::future::{join_all, select_all, try_join_all};
+use node::bootstrap::{InitOptions, NodeError, init};
 use platform::Env;
 use platform::config::{
     API_PORT, AttachmentsConfig, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig,

@@ -3,7 +3,7 @@
 //!
 //! Inspection has no side effects and does not wait on the node's executors, so results may be
 //! slightly stale. `inject_call` and `propose_late` simulate delayed messages, which have no effect
-//! on a correct node. Operators and clients use `cluster::status` and `api` instead.
+//! on a correct node. Operators and clients use `node::status` and `api` instead.
 
 use std::sync::Arc;
 

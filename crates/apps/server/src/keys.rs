@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use admin::cluster_keys::{KeyHost, Member};
 use async_trait::async_trait;
-use cluster::bootstrap::NodeKeys;
 use cluster::control_state::{CONTROL_GROUP, ControlStateWatch};
 use cluster::forward::Forwarder;
 use cluster::forward::serve::PeerKeys;
 use kit::ServiceContext;
+use node::bootstrap::NodeKeys;
 use platform::PublicKey;
 use platform::keyring::{Key, KeyId, Keyring};
 use ports::requests::errors;
@@ -69,7 +69,7 @@ impl ConnectedKeys {
 #[async_trait]
 impl KeyHost for ConnectedKeys {
     fn new_token_id(&self) -> u64 {
-        cluster::bootstrap::token::new_id(&self.context.env.random)
+        node::bootstrap::token::new_id(&self.context.env.random)
     }
 
     fn join_token(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {

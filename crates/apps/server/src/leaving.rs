@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster::bootstrap::{NodeError, site_names, two_sites};
-use cluster::control_plane::Handover;
+use control_plane::Handover;
 use files::Files;
 use kit::{ServiceContext, SiteUses, Snapshot};
+use node::bootstrap::{NodeError, site_names, two_sites};
 use platform::Env;
 use types::ids::NodeId;
 
@@ -55,7 +55,7 @@ fn removal(node: &RunningNode, dir: String) -> NodeError {
 }
 
 /// Returns the check of the settings that the services declare in `declared`.
-pub(crate) fn site_uses(declared: SiteUses) -> cluster::control_plane::SiteUses {
+pub(crate) fn site_uses(declared: SiteUses) -> control_plane::SiteUses {
     Arc::new(move |control: records::Records, site: &str, nodes: &[String]| {
         let control = Snapshot(control);
         Ok([admin::backup::uses_of_nodes(&control, nodes)?, declared.of(&control, site)?].concat())

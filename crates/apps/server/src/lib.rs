@@ -35,22 +35,9 @@ mod services;
 mod start;
 
 pub use api::edge::check_routing_config_offline;
-pub use cluster::bootstrap::data_format::check as check_data_format;
-pub use cluster::bootstrap::probe::{PortKind, identify_port};
-pub use cluster::bootstrap::recover::{
-    RecoverError, Recovered, RecoveryPlan, SurvivingReplica, Survivor, plan_recovery, recover,
-};
-pub use cluster::bootstrap::replace::PEERS_FILE;
-pub use cluster::bootstrap::secret::BootstrapSecret;
-pub use cluster::bootstrap::site_names::{SITE_NAMES_FILE, renamed_site};
-pub use cluster::bootstrap::stored_groups::check_stored_groups;
-pub use cluster::bootstrap::token::JoinTokens;
-pub use cluster::bootstrap::two_sites::{TwoSites, wait_until_stopped};
-pub use cluster::bootstrap::{InitOptions, NodeError, check_recorded_conflict, enroll, init};
 pub use cluster::control_state::CONTROL_NAME;
 pub use cluster::node_admin::ProcessHandles;
 pub use cluster::spool::SpoolStore;
-pub use cluster::status::timing_profiles;
 pub use cluster::verify::{
     DataDirectory, DirectoryReport, JournalGroupSummary, JournalReport, JournalViolation,
     ReplayResult, ReplayStats, RuleViolation, Verifier, VerifyError, VerifyReport,
@@ -59,5 +46,18 @@ pub use cluster::verify::{
 pub use host::memory_shortage;
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use metrics::{reference as metrics_reference, table as metrics_table};
+pub use node::bootstrap::data_format::check as check_data_format;
+pub use node::bootstrap::probe::{PortKind, identify_port};
+pub use node::bootstrap::recover::{
+    RecoverError, Recovered, RecoveryPlan, SurvivingReplica, Survivor, plan_recovery, recover,
+};
+pub use node::bootstrap::replace::PEERS_FILE;
+pub use node::bootstrap::secret::BootstrapSecret;
+pub use node::bootstrap::site_names::{SITE_NAMES_FILE, renamed_site};
+pub use node::bootstrap::stored_groups::check_stored_groups;
+pub use node::bootstrap::token::JoinTokens;
+pub use node::bootstrap::two_sites::{TwoSites, wait_until_stopped};
+pub use node::bootstrap::{InitOptions, NodeError, check_recorded_conflict, enroll, init};
+pub use node::status::timing_profiles;
 pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};
 pub use topology::command::TimingProfile;

@@ -5,9 +5,9 @@ mod deploy_test;
 #[cfg(test)]
 mod table_test;
 
-use cluster::bootstrap::api_tls::{self, CertificateExpiry};
-use cluster::status::metrics::MetricsCollector;
 use kit::Runner;
+use node::bootstrap::api_tls::{self, CertificateExpiry};
+use node::status::metrics::MetricsCollector;
 use platform::telemetry::metrics::MetricDesc;
 
 /// The metrics that the API port and each service crate declare.
@@ -28,12 +28,12 @@ const SERVICE_METRICS: &[&[MetricDesc]] = &[
 
 /// Returns every metric that a node exports.
 pub fn table() -> Vec<MetricDesc> {
-    [cluster::status::metrics::table(), SERVICE_METRICS.concat()].concat()
+    [node::status::metrics::table(), SERVICE_METRICS.concat()].concat()
 }
 
 /// Returns the metrics reference as Markdown.
 pub fn reference() -> String {
-    cluster::status::metrics::reference_markdown(&table())
+    node::status::metrics::reference_markdown(&table())
 }
 
 /// Renders the metrics page.

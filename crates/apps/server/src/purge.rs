@@ -63,7 +63,7 @@ impl LocalStorage {
             *new_segment = None;
         }
         self.cells.delete_former_replicas().await?;
-        cluster::bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
+        node::bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
 
         let first_kept = match *new_segment {
             Some(number) => number,

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bootstrap::{ListenAddresses, NodeError};
 use cluster::control_state::CONTROL_GROUP;
+use node::bootstrap::{ListenAddresses, NodeError};
 use platform::Env;
 use platform::config::Config;
 use ports::Group as _;
@@ -59,7 +59,7 @@ impl RestartCheck {
                      (see \"Node cannot restart\" in the runbook): {obstacle}"
                 )
             });
-            self.node.services.problems.set(cluster::status::RESTART_TOPIC, problem);
+            self.node.services.problems.set(node::status::RESTART_TOPIC, problem);
         }
     }
 
@@ -97,7 +97,7 @@ impl RestartCheck {
 
     async fn check_files(&self, config: &Config, depth: CheckDepth) -> Result<(), NodeError> {
         let node = &self.node;
-        cluster::bootstrap::check_member_files(config, &self.env, &node.identity).await?;
+        node::bootstrap::check_member_files(config, &self.env, &node.identity).await?;
         node.wal.check_files(&self.env, depth).await?;
         let mut groups = vec![(CONTROL_GROUP, node.control.status())];
         let mut cells = node.cells.all();

@@ -7,7 +7,6 @@ use admin::cluster_keys::KeyHost as _;
 use api::Edge;
 use auth::Auth;
 use channels::Channels;
-use cluster::bootstrap::NodeError;
 use cluster::cells::CellHost;
 use cluster::control_state::RoutingConfigWatch;
 use contact::Widgets;
@@ -17,6 +16,7 @@ use kit::{
     ApiClient, CellDispatcher, Dispatcher, Registry, Runner, ServiceContext, StaffDirectory,
     StaffUser, Store,
 };
+use node::bootstrap::NodeError;
 use ports::requests::methods::MethodTable;
 use ports::{AuditLog, Authenticator};
 use proto_api::v1::Refusal;

@@ -13,22 +13,22 @@ use std::time::Duration;
 use admin::cluster_keys::KeyHost;
 use api::StreamRegistry;
 use channel_adapter::AdapterFactory;
-use cluster::bootstrap::api_tls::{self, CertificateExpiry};
-use cluster::bootstrap::{
-    NodeError, NodeKeys, check_identity, data_format, join, replace, secret, stored_groups,
-};
 use cluster::cells::CellHost;
 use cluster::cells::intake_hook::IntakeHookClient;
-use cluster::control_plane::watcher::AdvertisedAddresses;
 use cluster::control_state::{ControlMachine, ControlStateWatch};
 use cluster::forward::Forwarder;
 use cluster::node_admin::clock::ClusterClock;
 use cluster::node_admin::isolation::NetworkIsolation;
 use cluster::node_admin::{LocalNodeAdmin, ProcessHandles};
 use cluster::spool::{Spool, SpoolStore};
-use cluster::status::cluster::ClusterView;
-use cluster::status::probes::readiness::ReadinessState;
+use control_plane::watcher::AdvertisedAddresses;
 use listener::{Health, ListenAddresses, OPEN_FILES_MIN, Port, Server};
+use node::bootstrap::api_tls::{self, CertificateExpiry};
+use node::bootstrap::{
+    NodeError, NodeKeys, check_identity, data_format, join, replace, secret, stored_groups,
+};
+use node::status::cluster::ClusterView;
+use node::status::probes::readiness::ReadinessState;
 use platform::config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use platform::real::{Production, Threads};
 use platform::telemetry::traces::{Telemetry, TraceOptions};
@@ -468,11 +468,11 @@ async fn check_directory(
     let dir = PathBuf::from(&config.node.data_dir);
     let mut data = secret::open_when_cluster_exists(config, env).await?;
     data_format::check(env, &dir).await?;
-    cluster::bootstrap::site_names::update_identity(env, &mut data).await?;
+    node::bootstrap::site_names::update_identity(env, &mut data).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {
         Some(identity) => {
-            cluster::bootstrap::two_sites::check(env, &dir, &identity).await?;
+            node::bootstrap::two_sites::check(env, &dir, &identity).await?;
             join::check_same_cluster(config, env, &identity).await?;
             identity
         }
@@ -490,7 +490,7 @@ async fn check_directory(
     data_format::initialize(env, &dir).await?;
     replace::move_former_data_aside(env, &data).await?;
     let read_log = async || {
-        cluster::bootstrap::check_recorded_conflict(config, env).await?;
+        node::bootstrap::check_recorded_conflict(config, env).await?;
         stored_groups::read_log(config, env).await
     };
     let log = match read_log().await {

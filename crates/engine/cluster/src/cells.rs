@@ -12,16 +12,16 @@
 
 mod former;
 pub mod group_markers;
-pub(crate) mod group_view;
+pub mod group_view;
 pub mod intake_hook;
 pub mod leader_balancer;
-pub(crate) mod members;
+pub mod members;
 pub mod quorum_probe;
 pub mod reads;
 pub mod record_store;
 mod repair;
 pub mod shard_map;
-pub(crate) mod voters;
+pub mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

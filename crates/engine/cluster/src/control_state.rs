@@ -3,7 +3,7 @@
 //! [`ControlMachine`] adapts the state machine in the `topology` crate to Raft. After each batch of
 //! entries it publishes the new state, which the rest of the node reads through a
 //! [`ControlStateWatch`]. Only the control leader changes the state; its request handlers and tasks
-//! are in `crate::control_plane`.
+//! are in `control_plane`.
 
 mod clock;
 mod machine;

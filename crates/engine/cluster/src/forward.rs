@@ -7,7 +7,7 @@
 //! The `route` module tracks leaders. The `link` module keeps a `connection` to each peer, through
 //! a third node if the direct link is down, and `conn` multiplexes it, with `flow_control` for each
 //! stream. The `serve` and `session` modules are the receiving side. The leader handlers in
-//! `cell::handlers` and `crate::control_plane` execute the calls. The `discovery` module finds
+//! `cell::handlers` and `control_plane` execute the calls. The `discovery` module finds
 //! peers whose addresses have changed.
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Verification is read-only and reports the first violation that it finds. The `verifier` module
 //! replays the entries of one group. The `directory` module feeds it from an offline data
 //! directory, after a first pass by `survey`, and `live` feeds it from a running replica.
-//! `crate::status` collects the results of all replicas of a cell, and `journal` checks the audit
+//! `node::status` collects the results of all replicas of a cell, and `journal` checks the audit
 //! journal.
 //!
 //! The cell invariants are in the `acd` crate, and the log format is in `storage`.

@@ -2,7 +2,7 @@
 //! nodes of their site should vote instead.
 //!
 //! The logic is pure. The delays ensure that a restart moves no vote and that a flapping node does
-//! not regain its vote. `cluster::control_plane` collects the reachability data, and `placement`
+//! not regain its vote. `control_plane` collects the reachability data, and `placement`
 //! chooses the replacement voters.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Voter placement: computes which nodes should vote in the control group and in each cell.
 //!
 //! Placement is deterministic, and it lets a group keep its quorum when any one site is lost.
-//! `cluster::control_plane` and `raft` perform the membership changes.
+//! `control_plane` and `raft` perform the membership changes.
 
 pub mod layout;
 #[cfg(test)]

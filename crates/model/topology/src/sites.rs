@@ -3,7 +3,7 @@
 //! The logic is pure. No assessment is made without reports from a majority of sites, and
 //! short-lived changes are not recorded. A site that was down fails back only when an operator
 //! resumes it, or after it has been healthy for the routing configuration's `failback` period.
-//! `cluster::control_plane` collects the reports, and the `acd` crate handles disconnected agents.
+//! `control_plane` collects the reports, and the `acd` crate handles disconnected agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -180,6 +180,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
             "listener",
             "cell",
             "cluster",
+            "node",
             "services/",
             "apps/",
             "testing/",

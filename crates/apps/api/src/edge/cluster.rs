@@ -1,5 +1,5 @@
 //! The parts of `ClusterService` that run on the edge. The other calls are declared in
-//! `cluster::control_plane` and `cluster::node_admin`.
+//! `control_plane` and `cluster::node_admin`.
 //!
 //! A routing configuration is validated locally; only the active version is fetched from the
 //! control group, for comparison. `codec` defines the file format and the control group activates

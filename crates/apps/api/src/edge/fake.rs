@@ -220,7 +220,7 @@ impl Edge {
     /// Returns the method table as the `server` crate assembles it.
     pub(crate) fn full_method_table(&self) -> MethodTable {
         let mut methods = self.method_table();
-        methods.add_routed(&cluster::control_plane::handler::HANDLERS);
+        methods.add_routed(&control_plane::handler::HANDLERS);
         methods.add_routed(&cluster::node_admin::HANDLERS);
         methods
     }

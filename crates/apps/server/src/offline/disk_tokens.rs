@@ -42,6 +42,6 @@ async fn read(env: &Env, dir: &Path) -> io::Result<(Keyring, String)> {
     let identity = storage::read_identity_from(&*env.disk, dir).await;
     let identity = identity.map_err(|error| failed(error.to_string()))?;
     let identity = identity.ok_or_else(|| failed("it does not belong to a cluster".to_owned()))?;
-    let keyring = cluster::bootstrap::cluster_key::load(env, dir).await?;
+    let keyring = node::bootstrap::cluster_key::load(env, dir).await?;
     Ok((keyring, identity.cluster_id))
 }

@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 
 use admin::backup::{BackupError, StoredBackup};
-use cluster::bootstrap::recover::Survivor;
 use files::v1::LostFile;
+use node::bootstrap::recover::Survivor;
 use platform::Env;
 
 /// The paths of the files that the records name and no disk has, by cell. Only these are ever taken

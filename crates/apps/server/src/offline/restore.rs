@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 
 use admin::backup::{BackupError, StoredBackup};
-use cluster::bootstrap::restore::{GroupState, RestorePlan, check_empty};
 use futures::TryStreamExt as _;
 use kit::recovery::endings::RestoredEndings;
 use kit::recovery::erasures::RestoredErasures;
 use kit::{AddressBook, CONTROL_GROUP, OutboundPause, Snapshot, Stored};
+use node::bootstrap::restore::{GroupState, RestorePlan, check_empty};
 use platform::Env;
 use platform::config::Config;
 use storage::NodeIdentity;

@@ -2,7 +2,7 @@
 //! the membership matches the control state.
 //!
 //! The loop is level-triggered and makes one change at a time. If a change is interrupted, the next
-//! leader continues it. The `step` module chooses the next change, and `crate::control_plane`
+//! leader continues it. The `step` module chooses the next change, and `control_plane`
 //! records the result in the control group.
 
 mod step;

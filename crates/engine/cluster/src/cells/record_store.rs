@@ -2,7 +2,7 @@
 //!
 //! Transactions travel to the group's leader like any other call, and so do the queries that
 //! `reads` does not allow on the local replica. The handlers are in `cell::handlers` and
-//! `crate::control_plane`, and the store itself is in `records`.
+//! `control_plane`, and the store itself is in `records`.
 
 use std::sync::Arc;
 

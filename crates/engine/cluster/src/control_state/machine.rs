@@ -2,7 +2,7 @@
 //! state.
 //!
 //! State is published only between batches of entries, so readers never see a partially applied
-//! entry. The rules are in the `topology` crate, and `crate::control_plane` submits entries.
+//! entry. The rules are in the `topology` crate, and `control_plane` submits entries.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! A caller that is not a member can only ask to join.
 //!
 //! See the parent module for leader discovery and `session` for streams. The leader handlers in
-//! `cell::handlers` and `crate::control_plane` execute the calls.
+//! `cell::handlers` and `control_plane` execute the calls.
 
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};

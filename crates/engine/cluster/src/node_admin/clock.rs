@@ -1,6 +1,6 @@
 //! The time that a running node uses in place of its machine's clock.
 //!
-//! Invariant: one wrong clock does not move the time. The rules are in `timeline`. `crate::status`
+//! Invariant: one wrong clock does not move the time. The rules are in `timeline`. `node::status`
 //! reads the peers' clocks. The file `clock` in the data directory holds the last known time, so
 //! that a single node also notices a jump while it was stopped.
 

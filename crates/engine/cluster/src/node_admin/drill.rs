@@ -3,7 +3,7 @@
 //!
 //! A drill ends when its duration expires, when an operator ends it, or a few seconds after some
 //! group loses its quorum without this site. The side channel carries no other requests and does
-//! not count as a connection. The `isolation` module blocks the network, and `crate::status` starts
+//! not count as a connection. The `isolation` module blocks the network, and `node::status` starts
 //! drills.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Network isolation for drills: the node temporarily stops sending and receiving, as if its site
 //! had lost power or connectivity.
 //!
-//! I/O is suspended rather than failed, so it resumes when the isolation ends. `crate::status`
+//! I/O is suspended rather than failed, so it resumes when the isolation ends. `node::status`
 //! checks that the cluster can tolerate a drill, and `drill` decides when it ends.
 
 mod reset;

@@ -5,7 +5,7 @@
 //! share one label, so clients cannot create new time series. A traced call has a span, and so does
 //! a call that fails because of a server error.
 //!
-//! Individual stream messages are not counted. `cluster::status` exports the metrics.
+//! Individual stream messages are not counted. `node::status` exports the metrics.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};

@@ -4,7 +4,7 @@
 //! Invariants: once a successor is assigned, it does not change until it has taken over the region
 //! or is itself abandoned. A previous owner, which may still have open conversations of the
 //! region's customers, is remembered as long as it exists. `abandon` chooses the successor, and
-//! `cluster::control_plane` runs the handover.
+//! `control_plane` runs the handover.
 //!
 //! The best candidate can change with the routing configuration, the layout and new cells. If the
 //! successor changed too, the new one could open conversations for customers who already have one

@@ -2,7 +2,7 @@
 //!
 //! One log entry decides the whole replacement atomically. No group ends up with voters at fewer
 //! sites, or at a site that its residency forbids. `decommission` handles single nodes, `placement`
-//! assigns the votes, and `cluster::control_plane` performs the membership changes.
+//! assigns the votes, and `control_plane` performs the membership changes.
 
 use types::fingerprint::Fingerprint;
 use types::ids::{NodeId, SiteId};

@@ -2,7 +2,7 @@
 //!
 //! One log entry decommissions the site's nodes and gives its cells to a successor. If fewer than
 //! three sites remain, the successor gets the only voter of every group. Once the nodes are gone,
-//! `cluster::control_plane` takes the site out of the routing configuration, and a last entry
+//! `control_plane` takes the site out of the routing configuration, and a last entry
 //! forgets it.
 //!
 //! Invariant: the routing configuration changes last. A residency that omitted the site while a

@@ -2,7 +2,7 @@
 //!
 //! A change is first staged and then applied. Every staged layout has its own version, so an
 //! operator applies exactly what they reviewed. `placement` chooses the nodes at those sites, and
-//! `cluster::control_plane` performs the membership changes.
+//! `control_plane` performs the membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Round-trip times (RTTs) between sites, used to place a cell's voters close to its home site.
 //!
 //! The logic is pure. A latency spike or a small difference never moves a vote.
-//! `cluster::control_plane` takes the measurements, and `placement` chooses the voters.
+//! `control_plane` takes the measurements, and `placement` chooses the voters.
 
 use std::collections::BTreeMap;
 

@@ -232,7 +232,7 @@ async fn retirement_ends_old_tokens_and_erases_the_key_also_on_a_node_that_was_d
     assert_retired(&env, &returned, &old_token).await;
     for dir in ["/cluster/sha", "/cluster/fra", "/cluster/iad"] {
         let has_only_the_new_key = async || {
-            let stored = cluster::bootstrap::cluster_key::load(&env, Path::new(dir)).await.unwrap();
+            let stored = node::bootstrap::cluster_key::load(&env, Path::new(dir)).await.unwrap();
             (stored.oldest_stored() == rotated.key_id).then_some(())
         };
         until("the node replaces its key", has_only_the_new_key).await;

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use cluster::bootstrap::{InitOptions, init};
 use cluster::forward::link;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use node::bootstrap::{InitOptions, init};
 use platform::memory;
 use proto_api::v1::{ErrorReason as R, OpenRequest};
 use proto_internal::raft::v1::JoinRequest;

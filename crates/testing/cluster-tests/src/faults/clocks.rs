@@ -10,8 +10,8 @@ use client::api::{
     ConfirmClockRequest, ErrorReason, GetStatusRequest, GetStatusResponse, Health,
     SetTimingProfileRequest,
 };
-use cluster::bootstrap::{InitOptions, init};
 use kit::{CONTROL_GROUP, Entity, Transaction};
+use node::bootstrap::{InitOptions, init};
 use platform::config::Config;
 use platform::memory::{self, MemoryDisk};
 use platform::{Env, WallClock};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bootstrap::NodeError;
+use node::bootstrap::NodeError;
 use platform::Env;
 use platform::config::Config;
 use platform::memory::{self, MemoryDisk};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::bootstrap::init;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
+use node::bootstrap::init;
 use platform::Env;
 use platform::config::Config;
 use platform::memory::{self, ManualClock, MemoryDisk};

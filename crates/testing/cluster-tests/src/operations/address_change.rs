@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster::bootstrap::init;
+use node::bootstrap::init;
 use platform::config::Config;
 use platform::{BoxConn, CreateMode, DiskQueue, Env, Listener, Network, OpenFileOptions, memory};
 use server::{Node, run};

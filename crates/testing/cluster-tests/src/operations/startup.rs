@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cluster::bootstrap::{InitOptions, NodeError, init};
 use cluster::cells::group_markers::{self, GroupStartContext};
-use cluster::control_plane::BootstrapSpec;
+use control_plane::BootstrapSpec;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
+use node::bootstrap::{InitOptions, NodeError, init};
 use platform::config::Config;
 use platform::{Env, memory};
 use proto_api::v1::GetStatusRequest;
@@ -130,13 +130,13 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
         raft::Directory::new(),
         raft::RollbackGuard::disabled(),
     );
-    cluster::bootstrap::data_format::initialize(&env, dir).await.unwrap();
+    node::bootstrap::data_format::initialize(&env, dir).await.unwrap();
     for group in [0, 1] {
         let context = GroupStartContext { env: &env, dir, wal: &wal, host: &host };
         group_markers::prepare_group(context, GroupId(group), "it", false).await.unwrap();
     }
     wal.close().await;
-    let advertised = cluster::control_plane::watcher::AdvertisedAddresses {
+    let advertised = control_plane::watcher::AdvertisedAddresses {
         api: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
     };
@@ -147,7 +147,7 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
         let node = run(config("sha"), env.clone()).await.unwrap();
         joining.cluster.join = vec![node.addresses().peer.to_string()];
         joining.cluster.join_token = node.join_token(&joining.site.name);
-        let (joined, _) = cluster::bootstrap::join::join(&joining, &env, other, &advertised)
+        let (joined, _) = node::bootstrap::join::join(&joining, &env, other, &advertised)
             .await
             .expect("the cluster was bootstrapped");
         assert_eq!(joined.node_id, 2);
@@ -203,7 +203,7 @@ async fn join_is_refused_for_a_duplicate_name_or_different_profile() {
 async fn repeated_join_returns_the_same_node_id() {
     let env = memory::env(1);
     let node = bootstrapped(&env).await;
-    let advertised = cluster::control_plane::watcher::AdvertisedAddresses {
+    let advertised = control_plane::watcher::AdvertisedAddresses {
         api: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
     };
@@ -213,9 +213,8 @@ async fn repeated_join_returns_the_same_node_id() {
     let dir = PathBuf::from("/fra");
     env.disk.create_dir_all(&dir).await.unwrap();
     let (first, members) =
-        cluster::bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
-    let (again, _) =
-        cluster::bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
+        node::bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
+    let (again, _) = node::bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
     assert_eq!((first.node_id, again.node_id), (2, 2));
     assert_eq!(first.cluster_id, node.identity().cluster_id);
     assert_eq!(members.len(), 2);
@@ -348,7 +347,7 @@ async fn join_keeps_retrying_a_proxy_whose_node_is_not_running() {
 async fn interrupted_join_can_be_repeated_with_another_site() {
     let env = memory::env(1);
     let node = bootstrapped(&env).await;
-    let advertised = cluster::control_plane::watcher::AdvertisedAddresses {
+    let advertised = control_plane::watcher::AdvertisedAddresses {
         api: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
     };
@@ -361,7 +360,7 @@ async fn interrupted_join_can_be_repeated_with_another_site() {
     let dir = Path::new("/fra");
     env.disk.create_dir_all(dir).await.unwrap();
     // The cluster accepts the node, which stops before it stores its identity.
-    let interrupted = cluster::bootstrap::join::join(&mistyped, &env, dir, &advertised);
+    let interrupted = node::bootstrap::join::join(&mistyped, &env, dir, &advertised);
     interrupted.await.unwrap();
     let joined = run(joining, env.clone()).await.unwrap();
     assert_eq!(joined.identity().node_name, "fra-n1");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use admin::cluster_keys::v1::RotateKeyRequest;
-use cluster::bootstrap::{NodeError, cluster_key};
+use node::bootstrap::{NodeError, cluster_key};
 use platform::config::Config;
 use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};

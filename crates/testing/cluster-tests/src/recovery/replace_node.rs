@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bootstrap::replace::is_corruption;
-use cluster::bootstrap::{NodeError, join};
 use cluster::cells::group_markers::ReplicaStartError;
-use cluster::control_plane::watcher::AdvertisedAddresses;
+use control_plane::watcher::AdvertisedAddresses;
+use node::bootstrap::replace::is_corruption;
+use node::bootstrap::{NodeError, join};
 use platform::Env;
 use platform::config::Config;
 use platform::memory::{self, MemoryDisk};

@@ -139,7 +139,7 @@ async fn leader_refuses_to_skip_entry_that_it_has_applied() {
         by: "mia".to_owned(),
         reason: "the entry halted two replicas, and the third has restarted".to_owned(),
     };
-    let written = cluster::status::commands::skip::write_marker(&led, marker, 0).await;
+    let written = node::status::commands::skip::write_marker(&led, marker, 0).await;
     let refused = written.expect_err("the entry was already acknowledged");
     assert_eq!(refused.reason(), ErrorReason::WrongState, "{refused:?}");
     message(&client, &id, "still here").await;

@@ -26,8 +26,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::bootstrap::secret::BootstrapSecret;
 use kit::store::kinds::Kind;
+use node::bootstrap::secret::BootstrapSecret;
 use platform::Env;
 use platform::config::Config;
 use platform::keyring::token::TokenPurpose;
@@ -316,9 +316,7 @@ async fn run_stolen_node(stage: &Stage, token: &str) -> Result<(), String> {
 async fn offer_join_token(stage: &Stage, token: &str) -> Result<(), String> {
     let joining = server::run(node_config(stage, "sha-n1", token), node_env(stage));
     match Box::pin(joining).await.map(drop).unwrap_err() {
-        cluster::bootstrap::NodeError::JoinRefused { reason, .. }
-            if reason == "NODE_NAME_TAKEN" =>
-        {
+        node::bootstrap::NodeError::JoinRefused { reason, .. } if reason == "NODE_NAME_TAKEN" => {
             Ok(())
         }
         error => Err(error.to_string()),

@@ -1,0 +1,198 @@
+//! Keeps two sites from both serving as the cluster after the second was promoted.
+//!
+//! The first site needs no other node for a quorum, so only it can stop itself. Its nodes ask those of
+//! the second site which cluster they belong to, before they start and while they run. A node keeps its
+//! key through a [recovery](crate::bootstrap::recover), and loses it with its data. A member's key in another
+//! cluster therefore proves a promotion.
+//!
+//! A file names the nodes to ask, because the check precedes the log. Two sites that cannot reach each
+//! other cannot be protected, which is why only an operator promotes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::cells::CellHost;
+use cluster::control_state::ControlStateWatch;
+use futures::future::join_all;
+use platform::{Env, PublicKey};
+use proto_internal::raft::v1::JoinRequest;
+use serde::{Deserialize, Serialize};
+use storage::{DataDir, DataDirError, NodeIdentity, files};
+use tls::GuestTls;
+use tokio::time::{sleep, timeout};
+use topology::ControlState;
+use topology::placement::{sole_voter, standby_site};
+use topology::state::NodeRecord;
+use types::ids::NodeId;
+
+use crate::bootstrap::NodeError;
+use crate::bootstrap::join::{WRONG_CLUSTER, reason, send_join};
+
+const FILE: &str = "two-sites.toml";
+/// Timeout for one question. It allows for a connection and a handshake between continents.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval between two rounds of questions while a node runs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What a node of a cluster with two sites knows about the others without reading its log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TwoSites {
+    /// The cluster that the rest describes. A recovery of this node makes it obsolete.
+    cluster_id: String,
+    /// The site whose promotion this node has seen.
+    promoted: Option<String>,
+    /// True if this node holds the copy, and had all archived conversations at its last check.
+    pub is_archive_complete: bool,
+    /// The only voter, if this node holds the copy.
+    pub voter: Option<Peer>,
+    /// The other nodes of the second site.
+    standby: Vec<Peer>,
+}
+
+/// Another node of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    /// The name of its site.
+    pub site: String,
+    /// Its peer address.
+    pub address: String,
+    id: u64,
+    public_key: PublicKey,
+}
+
+impl Peer {
+    fn new(id: NodeId, node: &NodeRecord) -> Self {
+        Self {
+            site: node.site.to_string(),
+            address: node.addresses.peer.clone(),
+            id: id.0,
+            public_key: node.credential.public_key,
+        }
+    }
+
+    /// Returns true if the node is running, and can be reached from here.
+    pub async fn is_reachable(&self, env: &Env) -> bool {
+        // No cluster has this ID, so every running node answers that it is outside.
+        self.is_outside(env, "probe").await
+    }
+
+    /// Returns true if the node answers that it does not belong to this cluster.
+    async fn is_outside(&self, env: &Env, cluster_id: &str) -> bool {
+        let Ok(security) = GuestTls::to_holder_of(self.public_key) else {
+            return false;
+        };
+        let network = tls::secure(&env.network, Arc::new(security));
+        let request = JoinRequest { cluster_id: cluster_id.to_owned(), ..JoinRequest::default() };
+        let answer = timeout(PROBE_TIMEOUT, send_join(&network, &self.address, request)).await;
+        matches!(answer, Ok(Err(status)) if reason(&status) == WRONG_CLUSTER)
+    }
+}
+
+impl TwoSites {
+    /// Reads what the node in `dir` last knew, which is nothing unless its cluster had two sites. The
+    /// node may be running.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or corrupt.
+    pub async fn load(env: &Env, dir: &Path) -> io::Result<Self> {
+        let Some(content) = files::read(env, &dir.join(FILE)).await? else {
+            return Ok(Self::default());
+        };
+        let parsed = toml::from_str(&String::from_utf8_lossy(&content));
+        parsed.map_err(|_| io::Error::other(format!("{} is corrupt", dir.join(FILE).display())))
+    }
+
+    async fn store(&self, env: &Env, dir: &Path) -> io::Result<()> {
+        if *self == Self::default() {
+            return files::remove(env, dir, FILE).await;
+        }
+        files::write(env, dir, FILE, toml::to_string(self).map_err(io::Error::other)?.into()).await
+    }
+
+    fn of(state: &ControlState, own: NodeId, cells: &CellHost) -> Option<Self> {
+        let (site, holder) = standby_site(state)?;
+        let voter = sole_voter(state).filter(|_| holder == own);
+        let standby = state.member_nodes().filter(|(id, node)| node.site == site && *id != own);
+        Some(Self {
+            cluster_id: state.cluster.as_ref()?.id.to_string(),
+            promoted: None,
+            is_archive_complete: holder == own && cells.archive_view()?.complete,
+            voter: voter.and_then(|id| Some(Peer::new(id, state.nodes.get(&id)?))),
+            standby: standby.map(|(id, node)| Peer::new(id, node)).collect(),
+        })
+    }
+
+    /// Fails, now and at every later start, if one of `peers` has been promoted.
+    async fn ask(&self, env: &Env, dir: &Path, peers: &[Peer]) -> Result<(), NodeError> {
+        let answers = join_all(peers.iter().map(|peer| peer.is_outside(env, &self.cluster_id)));
+        let Some((peer, _)) = peers.iter().zip(answers.await).find(|(_, has_left)| *has_left)
+        else {
+            return Ok(());
+        };
+        let fenced = Self { promoted: Some(peer.site.clone()), ..self.clone() };
+        if let Err(error) = fenced.store(env, dir).await {
+            tracing::error!(%error, "failed to record that the other site was promoted");
+        }
+        Err(superseded(&peer.site, dir))
+    }
+}
+
+fn superseded(site: &str, dir: &Path) -> NodeError {
+    NodeError::Superseded { site: site.to_owned(), dir: dir.display().to_string() }
+}
+
+/// Checks, before a node starts, that the second site has not been promoted.
+///
+/// # Errors
+/// Returns `Superseded` if it has. A site that does not answer within two seconds counts as down.
+pub async fn check(env: &Env, dir: &Path, identity: &NodeIdentity) -> Result<(), NodeError> {
+    let known = TwoSites::load(env, dir).await?;
+    match &known.promoted {
+        _ if known.cluster_id != identity.cluster_id => Ok(()),
+        Some(site) => Err(superseded(site, dir)),
+        None => known.ask(env, dir, &known.standby).await,
+    }
+}
+
+/// Keeps the file of a running node current, and returns once the second site has been promoted.
+pub async fn watch(
+    env: Env,
+    dir: PathBuf,
+    own: NodeId,
+    control: ControlStateWatch,
+    cells: CellHost,
+    forwarder: cluster::forward::Forwarder,
+) -> NodeError {
+    let mut stored = None;
+    loop {
+        env.timer_clock.wait_for_poll(CHECK_INTERVAL).await;
+        // Until then, the file may know more than the replica.
+        if !cells.is_control_synced() {
+            continue;
+        }
+        let known = TwoSites::of(&control.latest(), own, &cells).unwrap_or_default();
+        if stored.as_ref() != Some(&known) {
+            match known.store(&env, &dir).await {
+                Ok(()) => stored = Some(known.clone()),
+                Err(error) => tracing::warn!(%error, "failed to save the other site's nodes"),
+            }
+        }
+        let mut missing = known.standby.clone();
+        missing.retain(|peer| !forwarder.is_connected(peer.id));
+        if let Err(error) = known.ask(&env, &dir, &missing).await {
+            return error;
+        }
+    }
+}
+
+/// Waits until no node runs in `dir`. Returns true if one did. The caller must apply a timeout.
+pub async fn wait_until_stopped(env: &Env, dir: &Path) -> bool {
+    let mut was_running = false;
+    while let Err(DataDirError::InUse { .. }) = DataDir::open(env, dir).await {
+        was_running = true;
+        sleep(Duration::from_millis(100)).await;
+    }
+    was_running
+}
