@@ -21,12 +21,12 @@ use ports::AuditLog;
 use tickets::Tickets;
 
 pub use assist::client::Models;
-pub use assist::prompt::{
-    ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, SpokenSegment, ToolCall,
-    ToolRound, Transcription,
+pub(crate) use assist::prompt::{
+    ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, ToolCall, ToolRound,
 };
+pub use assist::prompt::{SpokenSegment, Transcription};
 pub use knowledge::Knowledge;
-pub use knowledge::search::matches::{ArticleMatch, ArticleQuery, ArticleVerdict};
+pub(crate) use knowledge::search::matches::{ArticleMatch, ArticleQuery, ArticleVerdict};
 
 /// What the services need besides their context.
 pub struct Deps {

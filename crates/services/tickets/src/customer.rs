@@ -1,7 +1,8 @@
 //! The customer's own view of their tickets.
 //!
 //! `reply_address` says where a customer receives mail, and `mailing` sends it. `message` starts a ticket
-//! with their own words. `export`, `holders` and `single_requests` find their data.
+//! with their own words. `export`, `holders` and `single_requests` find their data, and `erasure`
+//! deletes it.
 //!
 //! Invariants: these handlers read only the index of public comments, and return only the customer
 //! messages, which have no field for staff data. Only a verified token reaches the tickets of other
@@ -13,6 +14,7 @@ mod addresses;
 #[cfg(test)]
 pub(crate) mod customer_test;
 pub mod daily_limits;
+mod erasure;
 pub(crate) mod export;
 mod holders;
 #[cfg(test)]

@@ -438,7 +438,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn notify_or_supervisors(&mut self, kind: NotificationKind, users: &[String]) {
         if users.is_empty() {
             // Supervisors watch queues on the wallboard, and a backlog would flood them.
-            if !self.state.is_routed() || self.actor.kind == ActorKind::Staff {
+            if !self.state.is_offerable() || self.actor.kind == ActorKind::Staff {
                 self.notify_supervisors(kind);
             }
             return;
@@ -687,7 +687,7 @@ impl<'a> Edit<'a> {
 
             // A customer who has never had a reply waits again. An undo restores its own wait.
             let is_reopened = before.is_some_and(|before| !before.is_active());
-            if is_reopened && self.exchange.is_unanswered() && !self.is_undoing() {
+            if is_reopened && self.exchange.has_never_been_answered() && !self.is_undoing() {
                 self.resume_wait();
             }
         }
@@ -843,7 +843,7 @@ impl<'a> Edit<'a> {
         if is_moved || has_comment {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if !is_moved || has_comment || self.state.is_routed() || self.is_undoing() {
+        if !is_moved || has_comment || self.state.is_offerable() || self.is_undoing() {
             return;
         }
 

@@ -130,12 +130,17 @@ impl Tickets {
 
     /// Adds to a transaction of a conversation's cell that a mention reaches its user by email and by
     /// Web Push, as they have chosen.
-    pub fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {
+    pub(crate) fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {
         notifications::put(writes, &notifications::of_mention(mention, self.context.now_ms()), "");
     }
 
     /// Adds to such a transaction that the user has read the mention, so that it is no longer sent.
-    pub fn withdraw_mention(&self, writes: &mut Transaction, conversation_id: &str, user: &str) {
+    pub(crate) fn withdraw_mention(
+        &self,
+        writes: &mut Transaction,
+        conversation_id: &str,
+        user: &str,
+    ) {
         writes.delete::<Notification>(&notifications::mention_id(conversation_id, user));
     }
 

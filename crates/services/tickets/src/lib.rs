@@ -74,7 +74,8 @@ pub use self::access::customer_access::CustomerAccess;
 pub use self::conversation::excerpts::Dialogue;
 pub use self::conversation::phone::{CallFacts, Calls, caller_label};
 pub use self::customer::{daily_limits, speakers};
-pub use self::handle::{ChatMention, NewTicket, TicketOrigin, TicketSummary};
+pub(crate) use self::handle::ChatMention;
+pub use self::handle::{NewTicket, TicketOrigin, TicketSummary};
 pub use self::reply::signature::{LOGO_BYTES_MAX, SIGNATURE_VARIABLES};
 pub use self::search::Cells;
 
@@ -183,7 +184,7 @@ fn install(service: &Shared, registry: &mut Registry) {
     registry.jobs.push(Arc::new(conversation::sync::SyncJob(service.clone())));
     registry.jobs.push(Arc::new(conversation::rescan::Rescanner(service.clone())));
     registry.jobs.push(Arc::new(clock::restate::RestatementJob(service.clone())));
-    registry.jobs.push(Arc::new(clock::lifecycle::Lifecycle(service.clone())));
+    registry.jobs.push(Arc::new(clock::timer::TicketTimer(service.clone())));
 }
 
 const HANDLERS: &[kit::Declare<Shared>] = &[

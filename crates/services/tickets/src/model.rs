@@ -21,15 +21,16 @@ mod ticket;
 mod timeline;
 pub(crate) mod transcript;
 
-pub use crate::clock::targets::Targets;
-pub use crate::reply::recipients::Correspondents;
-pub use crate::rules::variables::{RULE_VARIABLES, fill_variables, signing_name};
-pub use bulk::BulkRequest;
+pub(crate) use crate::clock::targets::Targets;
+pub(crate) use crate::reply::recipients::Correspondents;
+pub use crate::rules::variables::RULE_VARIABLES;
+pub(crate) use crate::rules::variables::{fill_variables, signing_name};
+pub(crate) use bulk::BulkRequest;
 pub use limits::TIER_MAX;
-pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
-pub use timeline::in_order_of_time;
+pub(crate) use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
+pub(crate) use timeline::in_order_of_time;
 
 /// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
-pub fn label(name: &str) -> String {
+pub(crate) fn label(name: &str) -> String {
     name.rsplit('_').next().unwrap_or_default().to_lowercase()
 }

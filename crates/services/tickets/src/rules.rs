@@ -108,7 +108,7 @@ impl Edit<'_> {
         let is_unassigned =
             self.ticket.assignee.is_empty() && self.occasion.given.assignee.is_none();
         // A queue chooses the agent of a ticket that has a conversation.
-        if self.is_new() && is_unassigned && !self.ticket.problem && !self.state.is_routed() {
+        if self.is_new() && is_unassigned && !self.ticket.problem && !self.state.is_offerable() {
             self.assign_within_tier();
         }
         self.run_matching(others, &rule_event);
@@ -168,7 +168,7 @@ impl Edit<'_> {
             rule_event.add_text(&self.ticket.subject);
         }
         // The description of a ticket that staff have logged stands for the customer's words.
-        let is_logged = self.is_new() && !self.state.is_routed();
+        let is_logged = self.is_new() && !self.state.is_offerable();
         for content in self.entries().iter().filter(|content| !content.is_quiet) {
             let entry = content.entry();
             let is_request = is_logged || entry.actor_kind() == ActorKind::Customer;
@@ -266,7 +266,7 @@ impl Edit<'_> {
             Reply::Forbidden => outcomes.push(RuleOutcome::ReplySkipped),
             Reply::Unneeded => {}
         }
-        let was_unanswered = self.is_unanswered();
+        let owed_reply = self.owes_reply();
         if is_withheld || would_bury {
             changes.set_status(TicketStatus::Unspecified);
             outcomes.push(RuleOutcome::StatusKept);
@@ -291,7 +291,7 @@ impl Edit<'_> {
         if reply == Reply::Sent {
             runs.has_replied = true;
             self.reply_automatically(fill_variables(&actions.reply, &self.ticket, &agent_name));
-            if was_unanswered && !self.ticket.is_workable() {
+            if owed_reply && !self.ticket.is_workable() {
                 self.rule_state.reply_sequence = self.record.last_sequence;
             }
         }
@@ -311,7 +311,8 @@ impl Edit<'_> {
             || (is_for_message && !self.occasion.has_several_unseen && rule.selects_by(&fields))
     }
 
-    fn is_unanswered(&self) -> bool {
+    /// Returns true if the customer waits for a reply, and staff do not wait for the customer.
+    fn owes_reply(&self) -> bool {
         let ticket = &self.ticket;
         ticket.awaits_reply && ticket.is_active() && ticket.status() != TicketStatus::Pending
     }
@@ -319,7 +320,7 @@ impl Edit<'_> {
     fn reply_of(&self, rule: &Rule, runs: &RuleRuns) -> Reply {
         // Staff have started this ticket, or were faster than the copy of the message.
         let is_misplaced = (self.is_new() && !self.ticket.created_by.is_empty())
-            || (rule.trigger().has_message() && !self.is_unanswered());
+            || (rule.trigger().has_message() && !self.owes_reply());
         if !rule.replies() || runs.has_replied || is_misplaced || self.ticket.internal {
             Reply::Unneeded
         } else if self.may_answer_automatically() {
@@ -354,7 +355,7 @@ impl Edit<'_> {
         } else {
             is_decided && status != TicketStatus::Pending
         };
-        self.is_unanswered() && !is_justified
+        self.owes_reply() && !is_justified
     }
 
     fn reply_automatically(&mut self, text: String) {

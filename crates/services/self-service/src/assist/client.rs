@@ -267,20 +267,20 @@ impl Models {
 
 impl Models {
     /// Requests a chat completion.
-    pub async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
+    pub(crate) async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
         let endpoints = self.endpoints::<ChatRequest>(Some(&request.account))?;
         (self.first_success(&endpoints, request, request.timeout)).await
     }
 
     /// Returns the embedding model that may receive an account's data, from the local replica.
     /// `None` as the account stands for text that has no residency, such as articles.
-    pub fn embedding_model(&self, account: Option<&str>) -> Option<String> {
+    pub(crate) fn embedding_model(&self, account: Option<&str>) -> Option<String> {
         let endpoints = self.endpoints::<EmbeddingRequest>(account).ok()?;
         endpoints.into_iter().next().map(|endpoint| endpoint.embedding_model)
     }
 
     /// Computes the embeddings of at most 64 texts with [`Self::embedding_model`].
-    pub async fn embed(
+    pub(crate) async fn embed(
         &self,
         account: Option<&str>,
         texts: &[String],

@@ -317,7 +317,7 @@ impl Knowledge {
 impl Knowledge {
     /// Lists a question among the failed searches, because the customer has rejected its answer.
     /// It is not counted again if its search had no confident match.
-    pub async fn record_rejection(&self, query: &ArticleQuery) {
+    pub(crate) async fn record_rejection(&self, query: &ArticleQuery) {
         let again = ArticleQuery { record_miss: false, ..query.clone() };
         let found = self.search_public(&again).await.unwrap_or_default();
         if found.iter().any(|hit| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT)
@@ -329,7 +329,10 @@ impl Knowledge {
 
     /// Returns the best matches, best first, within about one second. It never returns an internal
     /// article or a draft.
-    pub async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
+    pub(crate) async fn search_public(
+        &self,
+        query: &ArticleQuery,
+    ) -> Result<Vec<ArticleMatch>, Refusal> {
         let search = Search {
             text: query.text.clone(),
             previous: query.previous.clone(),
@@ -355,7 +358,7 @@ impl Knowledge {
     }
 
     /// Returns an article with full confidence, or `None` unless it is published and public.
-    pub async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
+    pub(crate) async fn public_article(&self, id: &str) -> Option<ArticleMatch> {
         let text = read::public(&self.context.store.local_control(), id).ok()?;
         let origin = self.context.public_url();
         let markup = self.render(&text, &Turn::default()).await;

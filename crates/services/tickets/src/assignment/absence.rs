@@ -59,7 +59,7 @@ impl Edit<'_> {
         }
 
         if self.has_responded() && self.actor.user == self.ticket.assignee {
-            self.state.renew_claim(now_ms);
+            self.state.renew_acceptance(now_ms);
         }
         if self.has_responded() || before.is_some_and(|before| !before.is_workable()) {
             self.state.restart_assignment(now_ms);
@@ -96,17 +96,18 @@ impl Edit<'_> {
         let policy = self.policy;
         let ticket = &self.ticket;
         let assignment = self.state.assignment();
-        // A claim from before the customer's message says nothing about who will answer it.
-        let claimed_ms = assignment.claim.wall_ms().filter(|ms| *ms > ticket.waiting_since_wall_ms);
-        let is_claimed = claimed_ms.is_some();
+        // An acceptance from before the customer's message says nothing about who will answer it.
+        let accepted_ms =
+            assignment.acceptance.wall_ms().filter(|ms| *ms > ticket.waiting_since_wall_ms);
+        let is_accepted = accepted_ms.is_some();
 
         // A user who takes a ticket during their absence gets the usual time for it.
         let absence = policy.absence(&ticket.assignee);
         let is_away =
-            absence.is_some_and(|away| claimed_ms.is_none_or(|ms| ms <= away.from_wall_ms));
+            absence.is_some_and(|away| accepted_ms.is_none_or(|ms| ms <= away.from_wall_ms));
         // The router never offers a ticket outside its queue, so only an agent who took it there is
         // waited for.
-        let is_taken = is_claimed && assignment.claim.is_from_outside();
+        let is_taken = is_accepted && assignment.acceptance.is_from_outside();
         let gets_no_offer = !is_taken && policy.is_assigned_outside_queue(ticket);
         if is_away || gets_no_offer || policy.has_lost_assignee(ticket) {
             return Some(policy.now_ms);
@@ -120,7 +121,7 @@ impl Edit<'_> {
         let half_ms = time.between(since_ms, ticket.reply_due_ms()) / 2;
         let wait_ms = if ticket.channel() == TicketChannel::Messenger {
             MESSENGER_WAIT_MS
-        } else if is_claimed || half_ms == 0 {
+        } else if is_accepted || half_ms == 0 {
             half_ms.max(WRITING_MS)
         } else {
             half_ms

@@ -15,7 +15,7 @@ use crate::conversation::current::{CatchUp, Current};
 use crate::conversation::follow::{is_declined, taken};
 use crate::edit::{Actor, Edit, INVOLVED_MAX, require_editable};
 use crate::model::policy::{push_recent, user_of};
-use crate::model::state::{Assignment, Claim};
+use crate::model::state::{Acceptance, Assignment};
 use crate::stored::TicketRecord;
 use crate::v1::{self, ActorKind, NotificationKind, Ticket, TicketChanges};
 use crate::{Shared, Tickets};
@@ -61,15 +61,15 @@ impl Edit<'_> {
         self.ticket.assignee_name = display_name;
 
         let wall_ms = self.policy.now_ms;
-        let claim = if !is_own_act {
-            Claim::None
+        let acceptance = if !is_own_act {
+            Acceptance::None
         } else if self.policy.is_assigned_outside_queue(&self.ticket) {
-            Claim::TakenFromOutside { wall_ms }
+            Acceptance::TakenFromOutside { wall_ms }
         } else {
-            Claim::Taken { wall_ms }
+            Acceptance::Taken { wall_ms }
         };
         let control_revision = self.policy.control.0.revision();
-        self.state.assign(Assignment { since_wall_ms: wall_ms, control_revision, claim });
+        self.state.assign(Assignment { since_wall_ms: wall_ms, control_revision, acceptance });
     }
 
     /// Records that a person has given the conversation to an agent, or to no one.

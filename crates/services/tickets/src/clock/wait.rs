@@ -172,7 +172,7 @@ impl Edit<'_> {
     fn has_unwritten_request(&self) -> bool {
         let is_requested = match self.state.conversation() {
             Some(open) => self.ticket.is_phone() && self.record.shows_customer && !open.is_live,
-            None => self.is_new() && !self.state.is_routed() && self.ticket.preview.is_empty(),
+            None => self.is_new() && !self.state.is_offerable() && self.ticket.preview.is_empty(),
         };
         is_requested && self.ticket.is_active() && !self.ticket.internal && !self.clock.responded
     }

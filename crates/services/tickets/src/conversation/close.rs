@@ -1,8 +1,13 @@
 //! What the end of a conversation does to its ticket. [`Edit::close`] has the steps, and the table in
 //! `close_test.rs` has the outcome of every case.
 //!
+//! The ticket exists since a person wrote in the conversation or took it (`Batch::has_request` in
+//! `copy.rs`). It is new until staff answer (`Edit::complete_changes`).
+//!
 //! Invariants:
-//! - An end resolves a ticket only after a person's decision, a bot's answer or an answered call.
+//! - An end resolves a ticket only if nothing is left to do: a person has decided so, a bot has
+//!   answered, a call was answered, or the customer has asked for nothing. That is a caller who hangs
+//!   up while waiting, or a conversation without a question.
 //! - No end puts an unseen message aside. [`crate::edit::seen`] says when a message counts as seen.
 //! - The [`CloseCause`] depends on who has closed. Nothing that a customer types changes it.
 
@@ -105,7 +110,7 @@ impl Edit<'_> {
 
         // An erasure must not be answered with a new conversation.
         if close.cause == CloseCause::Service {
-            self.state.unroute();
+            self.state.stop_offering();
         }
 
         // While the ticket has another conversation, the end of that one decides.

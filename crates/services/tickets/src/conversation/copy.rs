@@ -156,6 +156,12 @@ impl Piece {
     }
 }
 
+/// Returns true if the customer has written in a conversation or has called. The engine calls every
+/// other one `outbound`, even if it has an inbound mail whose sender is not proven.
+pub(crate) fn is_proven_request(conversation: &ConversationSummary) -> bool {
+    !conversation.outbound
+}
+
 /// Returns true if staff have opened a conversation outside any ticket, and its customer is silent.
 pub(crate) fn is_started_by_staff(conversation: &ConversationSummary) -> bool {
     conversation.outbound && conversation.thread.is_empty()
@@ -305,7 +311,7 @@ impl Copier<'_, '_> {
     fn track(&mut self) {
         let id = &self.conversation.conversation_id;
         self.cursor.is_ended &= self.observed.has_ended;
-        if !self.conversation.outbound || self.call.unwrap_or_default().is_inbound {
+        if is_proven_request(self.conversation) || self.call.unwrap_or_default().is_inbound {
             self.edit.record.mark_requested();
         }
         if self.cursor.is_ended || self.edit.state.has_conversation(id) {

@@ -71,7 +71,7 @@ fn with_copy<T>(page: api::SupervisorServiceGetTranscriptResponse, then: fn(Edit
         created_wall_ms: batch.first_wall_ms(),
         ..Ticket::default()
     };
-    let routing = Some(TicketState::routed().into());
+    let routing = Some(TicketState::offerable().into());
     let record = TicketRecord { ticket: Some(ticket), routing, ..TicketRecord::default() };
     let mut edit = Edit::create(&policy, record, &TicketChanges::default(), Actor::customer());
     copy(&mut edit, &mut CopyCursor::default(), &batch);

@@ -64,7 +64,10 @@ impl Tickets {
 
 impl Tickets {
     /// Returns the tags, sorted and in lowercase.
-    pub async fn conversation_tags(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
+    pub(crate) async fn conversation_tags(
+        &self,
+        conversation_id: &str,
+    ) -> Result<Vec<String>, Refusal> {
         match self.known_ticket_of(conversation_id).await? {
             Some(ticket_id) => self.tags_of(&ticket_id).await,
             None => Ok(Vec::new()),
@@ -76,7 +79,7 @@ impl Tickets {
     /// # Errors
     /// Returns `FIELD_INVALID` for a tag with a comma or for more than 16 tags, and `NOT_ALLOWED`
     /// for test traffic and for a ticket that was merged into another customer's.
-    pub async fn change_conversation_tags(
+    pub(crate) async fn change_conversation_tags(
         &self,
         conversation_id: &str,
         add: &[String],

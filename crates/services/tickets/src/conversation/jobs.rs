@@ -27,9 +27,28 @@ use crate::v1::{
     TicketStatus,
 };
 
+/// When a failed job runs again. The time is stored, so that a new leader keeps the schedule. Each
+/// failure therefore costs a write, and the delay grows further than the runner's backoff in memory.
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
 
 pub(crate) struct Jobs(pub(crate) Shared);
+
+impl Job {
+    /// Turns a job for a conversation's event into the one for the end of an agent's wrap-up. It is
+    /// stored as a rule without a trigger, which is what earlier versions run.
+    fn into_wrap_up(self, agent: &str) -> Self {
+        Self {
+            kind: JobKind::ApplyRule.into(),
+            trigger: RuleTrigger::Unspecified.into(),
+            text: agent.to_owned(),
+            ..self
+        }
+    }
+
+    fn is_wrap_up(&self) -> bool {
+        self.kind() == JobKind::ApplyRule && self.trigger() == RuleTrigger::Unspecified
+    }
+}
 
 /// Returns true if this cell has a conversation's ticket, and that is no longer active.
 fn is_resolved(records: &Snapshot, conversation_id: &str) -> Result<bool, Refusal> {
@@ -79,7 +98,7 @@ impl Worker for Jobs {
                 if let Some(agent) = entry.event.principal.strip_prefix("agent:")
                     && !is_resolved(records, &entry.event.subject)?
                 {
-                    writes.put(&Job { text: agent.to_owned(), ..job(JobKind::ApplyRule) });
+                    writes.put(&job(JobKind::ApplyRule).into_wrap_up(agent));
                 }
                 return Ok(());
             }
@@ -115,10 +134,7 @@ impl kit::Job for Jobs {
     ) -> Result<Next<Job>, Refusal> {
         let job = &due.value;
         let result = match job.kind() {
-            // The end of a wrap-up has a built-in rule, and so no trigger.
-            JobKind::ApplyRule if job.trigger() == RuleTrigger::Unspecified => {
-                Box::pin(self.0.resolve_wrapped_up(job)).await
-            }
+            _ if job.is_wrap_up() => Box::pin(self.0.resolve_wrapped_up(job)).await,
             JobKind::ApplyRule => Box::pin(self.0.trigger_rules(job)).await,
             JobKind::PostReply => Box::pin(self.0.post_reply(job)).await,
             JobKind::FollowTicket => Box::pin(self.0.follow(&job.subject)).await,

@@ -1,7 +1,7 @@
 //! The tickets of phone lines. The voice service knows the calls, and Sync reads them from it.
 //!
-//! Invariants: no change of a ticket ends a call. The end of a conversation resolves a request only
-//! if its latest call was answered. Nothing that is written counts as sent to a caller.
+//! Invariants: no change of a ticket ends a call. Nothing that is written counts as sent to a caller.
+//! A voicemail or a callback is resolved only by an answered call. See [`crate::conversation::close`].
 
 use kit::{Address, CELL_WAIT};
 use proto_api::v1::Refusal;

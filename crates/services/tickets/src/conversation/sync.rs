@@ -26,7 +26,7 @@ use proto_api::v1::{
     ConversationSummary, ErrorReason, Refusal, SupervisorServiceGetTranscriptRequest,
 };
 
-use crate::conversation::copy::{Batch, Piece, copy, is_started_by_staff};
+use crate::conversation::copy::{Batch, Piece, copy, is_proven_request, is_started_by_staff};
 use crate::conversation::jobs::RETRY;
 use crate::conversation::threads::Located;
 use crate::edit::bulk::CONCURRENT_UPDATES;
@@ -539,8 +539,8 @@ impl Tickets {
         }
         self.look_up_reach(&mut ticket).await;
 
-        // A mail's conversation counts as outbound until its sender is proven. See `after_first_proof`.
-        if !conversation.outbound || ticket.channel() != TicketChannel::Email {
+        // Anyone can forge a mail, so its sender's profile waits for `after_first_proof`.
+        if is_proven_request(conversation) || ticket.channel() != TicketChannel::Email {
             self.add_level_and_tags(&mut ticket, ProfileRead::LevelAndTags).await;
         }
         if ticket.channel() == TicketChannel::Chat && conversation.asynchronous {
@@ -553,7 +553,7 @@ impl Tickets {
             ticket: Some(ticket),
             // Without a thread, the cursor keeps the ticket from being created twice.
             cause: if thread.is_empty() { String::new() } else { cause },
-            routing: Some(TicketState::routed_in(thread).into()),
+            routing: Some(TicketState::offerable_in(thread).into()),
             ..TicketRecord::default()
         })
     }
@@ -567,7 +567,7 @@ impl Tickets {
     ) -> Option<Ticket> {
         let record = &existing?.value;
         let is_mail = record.ticket().channel() == TicketChannel::Email;
-        if !is_mail || record.shows_customer || batch.conversation.outbound {
+        if !is_mail || record.shows_customer || !is_proven_request(&batch.conversation) {
             return None;
         }
         let mut ticket = record.ticket().clone();

@@ -7,7 +7,7 @@ use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
 use crate::Tickets;
-use crate::clock::lifecycle::{copies_of, envelopes_of, tickets_of};
+use crate::customer::erasure::{copies_of, envelopes_of, tickets_of};
 use crate::model::entities::{customer_key, parts};
 use crate::model::policy::label;
 use crate::stored::{EntryRecord, EnvelopeRecord, ReplyAddress, TicketRecord};

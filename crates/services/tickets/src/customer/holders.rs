@@ -10,7 +10,7 @@ use kit::{Address, AddressHolder, AddressUse, Entity as _, Scan, Transaction, co
 use proto_api::v1::Refusal;
 
 use crate::Tickets;
-use crate::clock::lifecycle::tickets_of;
+use crate::customer::erasure::tickets_of;
 use crate::customer::single_requests::stand_in_for;
 use crate::model::entities::{received_keys, sender_key};
 use crate::stored::{EntryRecord, ReplyAddress, TicketRecord};

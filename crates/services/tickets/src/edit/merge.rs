@@ -282,8 +282,8 @@ impl Edit<'_> {
             {
                 self.record.mark_requested();
             }
-            if source.state().is_routed() {
-                self.state.route();
+            if source.state().is_offerable() {
+                self.state.resume_offering();
             }
             self.mail.include(source.mail());
         } else if is_same_customer(source.ticket(), &self.ticket) {

@@ -213,7 +213,7 @@ impl Edit<'_> {
 
         // A chat can have its ticket before its first message, which the rules for new tickets need.
         let is_first = self.exchange.customer_sequence == 0 && self.exchange.reply_sequence == 0;
-        if is_first && self.state.is_routed() {
+        if is_first && self.state.is_offerable() {
             self.occasion.add(RuleTrigger::Created);
         }
         self.occasion.add(RuleTrigger::CustomerWrote);

@@ -43,7 +43,7 @@ impl Policy {
         let is_waiting = ticket.is_workable() && (ticket.awaits_reply || state.owes_call());
         is_waiting
             && !ticket.is_unassigned()
-            && !state.assignment().claim.is_from_outside()
+            && !state.assignment().acceptance.is_from_outside()
             && self.is_assigned_outside_queue(ticket)
     }
 

@@ -736,7 +736,7 @@ impl Exchange {
     }
 
     /// Returns true if the customer has the last word, and staff have never replied.
-    pub fn is_unanswered(&self) -> bool {
+    pub fn has_never_been_answered(&self) -> bool {
         self.last_author() == ActorKind::Customer
             && self.customer_sequence != 0
             && self.reply_sequence == 0

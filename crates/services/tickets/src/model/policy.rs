@@ -14,7 +14,7 @@ use types::routing_config::{ChannelAccountConfig, QueueConfig, RoutingConfig};
 use crate::stored::{Audience, TicketRecord};
 use crate::v1::{NewComment, Ticket, TicketChannel, TicketSettings};
 
-pub use crate::model::{ACTIVE, TIER_MAX, allows, label};
+pub(crate) use crate::model::{ACTIVE, TIER_MAX, allows, label};
 pub use kit::{one_line, short_hash as hash};
 
 /// The start of an `OpenRequest.thread` that names a ticket.

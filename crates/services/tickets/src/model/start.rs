@@ -57,7 +57,7 @@ pub fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -
     };
     TicketRecord {
         ticket: Some(ticket),
-        routing: Some(TicketState::routed().into()),
+        routing: Some(TicketState::offerable().into()),
         shows_customer: source.shows_customer,
         staff_creator: source.staff_creator.clone(),
         taken_by: source.taken_by.clone(),

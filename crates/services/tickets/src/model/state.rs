@@ -8,7 +8,7 @@
 //! | [`Hold`] | Does it stay open when its conversation ends? |
 //! | [`Callback`] | Has the customer asked to be called? |
 //! | [`Attendance`] | Is the customer in a live chat or call? |
-//! | [`Claim`] | Has the assignee taken it themselves? |
+//! | [`Acceptance`] | Has the assignee taken it themselves? |
 //!
 //! Invariant: only this module changes a state, and each transition is a method. The stored
 //! [`RoutingState`] has flags instead, which only the two conversions at the end read and write.
@@ -23,13 +23,13 @@ pub enum Offering {
     /// No. Staff or a service have logged it, or a service has ended its conversation. Staff find it
     /// in the lists.
     #[default]
-    Unrouted,
+    Off,
     /// Yes, whenever it [needs someone](TicketState::needs_conversation).
-    Routed,
+    On,
     /// Not until its customer writes or it loses its assignee. It is an import, a finished call, or
     /// a chat that its customer has ended with an unread message.
     Dormant,
-    /// Dormant, and unrouted when it wakes, as after a call that the voice service has ended.
+    /// Dormant, and off when it wakes, as after a call that the voice service has ended.
     Retired,
 }
 
@@ -67,9 +67,9 @@ pub enum Attendance {
     Present,
 }
 
-/// Whether the assignee has accepted, taken or answered the ticket, and when they last did.
+/// Whether the assignee has accepted, taken or answered the ticket, and when they last did so.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Claim {
+pub enum Acceptance {
     /// Someone else has assigned it.
     #[default]
     None,
@@ -79,8 +79,8 @@ pub enum Claim {
     TakenFromOutside { wall_ms: u64 },
 }
 
-impl Claim {
-    /// Returns the time of the claim, in Unix milliseconds.
+impl Acceptance {
+    /// Returns the time when they last did, in Unix milliseconds.
     pub fn wall_ms(self) -> Option<u64> {
         match self {
             Self::None => None,
@@ -101,7 +101,7 @@ pub struct Assignment {
     pub since_wall_ms: u64,
     /// The revision of the control group that the assigning node had.
     pub control_revision: u64,
-    pub claim: Claim,
+    pub acceptance: Acceptance,
 }
 
 /// A ticket's states and its conversations. The default is a ticket that staff have logged.
@@ -122,13 +122,13 @@ pub struct TicketState {
 // How a ticket starts.
 impl TicketState {
     /// Returns the state of a ticket that starts with a message.
-    pub fn routed() -> Self {
-        Self { offering: Offering::Routed, ..Self::default() }
+    pub fn offerable() -> Self {
+        Self { offering: Offering::On, ..Self::default() }
     }
 
     /// Returns the state of a ticket that starts with a conversation in this `OpenRequest.thread`.
-    pub fn routed_in(thread: &str) -> Self {
-        Self { thread: non_empty(thread.to_owned()), ..Self::routed() }
+    pub fn offerable_in(thread: &str) -> Self {
+        Self { thread: non_empty(thread.to_owned()), ..Self::offerable() }
     }
 
     /// Returns the state of an imported request, which must not ring before its customer writes.
@@ -138,15 +138,15 @@ impl TicketState {
 
     /// Returns the state of the ticket that continues this one for another customer.
     pub fn successor(&self) -> Self {
-        if self.is_routed() { Self::routed() } else { Self::default() }
+        if self.is_offerable() { Self::offerable() } else { Self::default() }
     }
 }
 
 // What the states are.
 impl TicketState {
     /// Returns true if the ticket's work reaches agents through a queue, now or once it wakes.
-    pub fn is_routed(&self) -> bool {
-        matches!(self.offering, Offering::Routed | Offering::Dormant)
+    pub fn is_offerable(&self) -> bool {
+        matches!(self.offering, Offering::On | Offering::Dormant)
     }
 
     /// Returns true if the ticket rests until its customer writes or it loses its assignee.
@@ -225,7 +225,7 @@ impl TicketState {
     pub fn needs_conversation(&self, ticket: &Ticket) -> bool {
         let customer_waits = ticket.awaits_reply || self.callback == Callback::Owed;
         let needs_someone = customer_waits || ticket.assignee.is_empty();
-        self.offering == Offering::Routed && ticket.is_workable() && needs_someone
+        self.offering == Offering::On && ticket.is_workable() && needs_someone
     }
 
     /// Returns true if the ticket ends this conversation of its own.
@@ -255,39 +255,39 @@ impl TicketState {
 
 // The transitions.
 impl TicketState {
-    /// Routes and wakes the ticket, because its customer has written.
+    /// Offers the ticket again in every state, because its customer has written.
     pub fn receive_message(&mut self) {
-        self.offering = Offering::Routed;
+        self.offering = Offering::On;
     }
 
     /// Stops offering the ticket until its customer writes or it loses its assignee.
     pub fn rest(&mut self) {
         self.offering = match self.offering {
-            Offering::Routed | Offering::Dormant => Offering::Dormant,
-            Offering::Unrouted | Offering::Retired => Offering::Retired,
+            Offering::On | Offering::Dormant => Offering::Dormant,
+            Offering::Off | Offering::Retired => Offering::Retired,
         };
     }
 
     /// Takes back [`Self::rest`].
     pub fn wake(&mut self) {
         self.offering = match self.offering {
-            Offering::Routed | Offering::Dormant => Offering::Routed,
-            Offering::Unrouted | Offering::Retired => Offering::Unrouted,
+            Offering::On | Offering::Dormant => Offering::On,
+            Offering::Off | Offering::Retired => Offering::Off,
         };
     }
 
     /// Stops offering the ticket until its customer writes.
-    pub fn unroute(&mut self) {
+    pub fn stop_offering(&mut self) {
         self.offering = match self.offering {
-            Offering::Routed | Offering::Unrouted => Offering::Unrouted,
+            Offering::On | Offering::Off => Offering::Off,
             Offering::Dormant | Offering::Retired => Offering::Retired,
         };
     }
 
-    /// Takes back [`Self::unroute`], because a routed ticket has been merged into this one.
-    pub fn route(&mut self) {
+    /// Takes back [`Self::stop_offering`], because an offerable ticket has been merged into this one.
+    pub fn resume_offering(&mut self) {
         self.offering = match self.offering {
-            Offering::Routed | Offering::Unrouted => Offering::Routed,
+            Offering::On | Offering::Off => Offering::On,
             Offering::Dormant | Offering::Retired => Offering::Dormant,
         };
     }
@@ -345,10 +345,10 @@ impl TicketState {
     }
 
     /// Notes that the assignee has answered at `wall_ms`.
-    pub fn renew_claim(&mut self, wall_ms: u64) {
-        self.assignment.claim = match self.assignment.claim {
-            Claim::None | Claim::Taken { .. } => Claim::Taken { wall_ms },
-            Claim::TakenFromOutside { .. } => Claim::TakenFromOutside { wall_ms },
+    pub fn renew_acceptance(&mut self, wall_ms: u64) {
+        self.assignment.acceptance = match self.assignment.acceptance {
+            Acceptance::None | Acceptance::Taken { .. } => Acceptance::Taken { wall_ms },
+            Acceptance::TakenFromOutside { .. } => Acceptance::TakenFromOutside { wall_ms },
         };
     }
 
@@ -404,8 +404,8 @@ fn non_empty(text: String) -> Option<String> {
 impl From<RoutingState> for TicketState {
     fn from(stored: RoutingState) -> Self {
         let offering = match (stored.is_routed, stored.is_dormant) {
-            (false, false) => Offering::Unrouted,
-            (true, false) => Offering::Routed,
+            (false, false) => Offering::Off,
+            (true, false) => Offering::On,
             (true, true) => Offering::Dormant,
             (false, true) => Offering::Retired,
         };
@@ -415,10 +415,10 @@ impl From<RoutingState> for TicketState {
             (true, false) => Hold::Kept,
             (true, true) => Hold::KeptAndLeftOpen,
         };
-        let claim = match (stored.claimed_wall_ms, stored.is_taken_from_outside) {
-            (0, _) => Claim::None,
-            (wall_ms, false) => Claim::Taken { wall_ms },
-            (wall_ms, true) => Claim::TakenFromOutside { wall_ms },
+        let acceptance = match (stored.claimed_wall_ms, stored.is_taken_from_outside) {
+            (0, _) => Acceptance::None,
+            (wall_ms, false) => Acceptance::Taken { wall_ms },
+            (wall_ms, true) => Acceptance::TakenFromOutside { wall_ms },
         };
 
         Self {
@@ -429,7 +429,7 @@ impl From<RoutingState> for TicketState {
             assignment: Assignment {
                 since_wall_ms: stored.assigned_wall_ms,
                 control_revision: stored.assigned_control_revision,
-                claim,
+                acceptance,
             },
             thread: non_empty(stored.thread),
             conversations: stored.open,
@@ -441,7 +441,7 @@ impl From<RoutingState> for TicketState {
 impl From<TicketState> for RoutingState {
     fn from(state: TicketState) -> Self {
         Self {
-            is_routed: state.is_routed(),
+            is_routed: state.is_offerable(),
             is_dormant: state.is_dormant(),
             is_kept: state.is_kept(),
             is_left_open: matches!(state.hold, Hold::LeftOpen | Hold::KeptAndLeftOpen),
@@ -449,8 +449,8 @@ impl From<TicketState> for RoutingState {
             is_attended: state.attendance == Attendance::Present,
             assigned_wall_ms: state.assignment.since_wall_ms,
             assigned_control_revision: state.assignment.control_revision,
-            claimed_wall_ms: state.assignment.claim.wall_ms().unwrap_or(0),
-            is_taken_from_outside: state.assignment.claim.is_from_outside(),
+            claimed_wall_ms: state.assignment.acceptance.wall_ms().unwrap_or(0),
+            is_taken_from_outside: state.assignment.acceptance.is_from_outside(),
             thread: state.thread.unwrap_or_default(),
             open: state.conversations,
             latest_conversation_id: state.latest_conversation_id.unwrap_or_default(),

@@ -29,7 +29,7 @@ const COLLECTED_MAX: u32 = 100;
 /// The digests in one transaction. Each has about 2 KiB at most.
 const DIGESTS_MAX: usize = 200;
 /// The age at which a notification is no longer sent, as after a restore.
-pub const AGE_MS_MAX: u64 = DAY_MS;
+pub(crate) const AGE_MS_MAX: u64 = DAY_MS;
 
 kit::entity!(|unsent| UnsentNotification {
     kind: "ticket_unsent_notification",
@@ -76,7 +76,7 @@ fn topic_of(kind: NotificationKind) -> NotificationTopic {
 
 impl NotificationProfile {
     /// Removes the devices that were added before the user last lost access.
-    pub fn drop_ended_devices(&mut self, history: &kit::PasswordHistory) {
+    pub(crate) fn drop_ended_devices(&mut self, history: &kit::PasswordHistory) {
         self.devices.retain(|device| !history.ends_personal(device.credential_generation));
     }
 

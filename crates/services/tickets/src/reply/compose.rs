@@ -421,7 +421,7 @@ impl Tickets {
         self.check_contact(caller, recipient).await?;
         Ok(TicketRecord {
             ticket: Some(ticket),
-            routing: Some(TicketState::routed().into()),
+            routing: Some(TicketState::offerable().into()),
             shows_customer: Box::pin(self.sees_customer(caller, recipient)).await,
             staff_creator: caller.label(),
             ..TicketRecord::default()

@@ -26,7 +26,8 @@ use proto_api::v1::{ErrorReason, Refusal, SupervisorServiceGetTranscriptResponse
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::model::policy::parse_id;
-use crate::stored::{CopyCursor, EntryRecord, Exchange, Observed, RoutingState, TicketRecord};
+use crate::model::state::TicketState;
+use crate::stored::{CopyCursor, EntryRecord, Exchange, Observed, TicketRecord};
 use crate::v1::{ActorKind, EntryKind, Ticket, TicketStatus, UpdateTicketResponse};
 use crate::{CustomerAccess, TicketSummary, Tickets};
 
@@ -228,13 +229,15 @@ fn record_of(id: &str, summary: &TicketSummary) -> TicketRecord {
     };
 
     let is_dormant = summary.is_kept_for_reading;
+    let mut state = TicketState::default();
+    if is_dormant {
+        state.receive_message();
+        state.rest();
+    }
+
     TicketRecord {
         ticket: Some(ticket),
-        routing: Some(RoutingState {
-            is_dormant,
-            is_routed: is_dormant,
-            ..RoutingState::default()
-        }),
+        routing: Some(state.into()),
         exchange: Some(Exchange {
             refuses_automatic_mail: summary.refuses_automatic_mail,
             unseen_wall_ms: u64::from(is_dormant),

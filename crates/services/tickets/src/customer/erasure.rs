@@ -1,5 +1,4 @@
-//! A ticket's timer, which takes SLA steps, runs time rules, ends a snooze and deletes it, and
-//! its erasure.
+//! Deletes a ticket with its parts, and erases a customer from all tickets.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -8,21 +7,17 @@ use customers::GivenAddress as _;
 use futures::future::join_all;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
-    Address, AddressHolder, DataSubject, Entity, Next, Order, PersonalData, Redaction, Scan,
+    Address, AddressHolder, DataSubject, Entity, Order, PersonalData, Redaction, Scan,
     SingleRequest, Stored, Transaction, contended, retry_on_conflict,
 };
-use mutants::mutant;
 use ports::requests::errors::is_permanent;
 use proto_api::v1::Refusal;
 use serde_json::Value;
 
-use crate::clock::event_facts;
-use crate::clock::sla::plan_import;
-use crate::conversation::current::CatchUp;
+use crate::Tickets;
 use crate::customer::export::{INTERNAL_ENTRY, INTERNAL_TICKET};
 use crate::customer::single_requests::stand_in_for;
 use crate::edit::events::TicketEvent;
-use crate::edit::{Actor, Edit};
 use crate::model::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, received_keys, recipient_key,
     sender_key,
@@ -31,68 +26,11 @@ use crate::stored::{
     DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
     Notification, Payouts, ReplyAddress, TicketRecord,
 };
-use crate::{Shared, Tickets};
 
 /// The number of envelopes or copied entries that one transaction erases.
 const ERASED_PER_COMMIT: u32 = 100;
 /// The tickets that an erasure deletes concurrently. Each takes a round trip between sites.
 const ERASED_AT_ONCE: u32 = 32;
-
-pub(crate) struct Lifecycle(pub(crate) Shared);
-
-#[async_trait::async_trait]
-impl kit::Job for Lifecycle {
-    type Record = TicketRecord;
-
-    const CASCADES: bool = true;
-
-    fn deletes(due: &TicketRecord) -> bool {
-        !due.ticket().is_active()
-    }
-
-    async fn run(
-        &self,
-        cell: u32,
-        due: &Stored<TicketRecord>,
-        writes: &mut Transaction,
-    ) -> Result<Next<TicketRecord>, Refusal> {
-        let ticket = due.value.ticket();
-        if !ticket.is_active() {
-            self.0.delete(cell, due, false).await?;
-            let ticket = due.value.id();
-            tracing::info!(ticket, "retention deleted a ticket");
-            return Ok(Next::Written);
-        }
-
-        // The agent may have answered in time. After a copy, this job's commit conflicts.
-        self.0.up_to_date(due, CatchUp::IfLive).await?;
-
-        let policy = self.0.policy()?;
-        let is_over = (1..=policy.now_ms).contains(&ticket.snoozed_until_wall_ms);
-        let is_import = due.value.imported.is_some() && due.value.rule_state.is_none();
-        if is_import && !is_over {
-            let mut record = due.value.clone();
-            let ticket = record.ticket.get_or_insert_default();
-            if let Some(successor) = policy.successor_for(ticket) {
-                ticket.queue = successor;
-            }
-            policy.unassign_import(ticket);
-            plan_import(&mut record, &policy);
-            writes.use_reserve().event(event_facts::restatement(&record));
-            return Ok(Next::Again(record));
-        }
-
-        let mut edit = Edit::new(&policy, due.clone(), Actor::system());
-        edit.drop_lost_assignee();
-        if is_over && !mutant!(SnoozeNeverWakes) {
-            edit.reopen();
-        }
-        *writes = self.0.finish(edit)?.0;
-        // A full store must not stop escalations, or keep a ticket snoozed.
-        writes.use_reserve();
-        Ok(Next::Written)
-    }
-}
 
 pub(crate) fn tickets_of(identity: &Address) -> Scan {
     let prefix = Dimension::Customer(&customer_key(identity)).prefix();
