@@ -141,17 +141,20 @@ impl Seat {
 }
 
 impl Turns {
-    /// Waits for the next turn that is not over, and returns the number of those that are.
-    async fn wait(&mut self) -> u64 {
+    /// Skips the turns that are over, and returns their number.
+    fn skip_missed(&mut self) -> u64 {
         let now = Instant::now();
         let mut missed = 0;
         while self.next < now {
             self.next += self.period;
             missed += 1;
         }
+        missed
+    }
+
+    async fn wait(&mut self) {
         sleep_until(self.next).await;
         self.next += self.period;
-        missed
     }
 }
 
@@ -217,8 +220,8 @@ impl Visitor {
             match &mut pace {
                 Pace::Leisurely => office.linger(office.habits.pause).await,
                 Pace::Scheduled(turns) => {
-                    let missed = turns.wait().await;
-                    office.activity.lock().turns_missed += missed;
+                    office.activity.lock().turns_missed += turns.skip_missed();
+                    turns.wait().await;
                 }
             }
             if written == messages || !office.is_open() {
@@ -338,10 +341,12 @@ mod tests {
         let began = Instant::now();
         let period = Duration::from_secs(10);
         let mut turns = Turns { next: began + period, period };
-        assert_eq!(turns.wait().await, 0);
+        assert_eq!(turns.skip_missed(), 0);
+        turns.wait().await;
 
         sleep(Duration::from_secs(25)).await;
-        assert_eq!(turns.wait().await, 2);
+        assert_eq!(turns.skip_missed(), 2);
+        turns.wait().await;
         assert_eq!(began.elapsed(), 4 * period);
     }
 }
