@@ -52,7 +52,8 @@ ErrorReason = Literal["ERROR_REASON_UNSPECIFIED", "ERROR_REASON_CONVERSATION_NOT
     "ERROR_REASON_IDENTITY_PROVIDER_UNAVAILABLE", "ERROR_REASON_JOIN_TOKEN_INVALID",
     "ERROR_REASON_NOT_FOUND", "ERROR_REASON_ALREADY_EXISTS", "ERROR_REASON_CONFLICT",
     "ERROR_REASON_RECORD_QUOTA_EXCEEDED", "ERROR_REASON_REQUEST_TIMEOUT",
-    "ERROR_REASON_ALREADY_ANSWERED", "ERROR_REASON_CURSOR_EXPIRED"]
+    "ERROR_REASON_ALREADY_ANSWERED", "ERROR_REASON_CURSOR_EXPIRED",
+    "ERROR_REASON_EARLIER_MAIL_PENDING", "ERROR_REASON_MODEL_ANSWER_INCOMPLETE"]
 ConversationState = Literal["CONVERSATION_STATE_UNSPECIFIED", "CONVERSATION_STATE_BOT",
     "CONVERSATION_STATE_QUEUED", "CONVERSATION_STATE_OFFERED", "CONVERSATION_STATE_ACTIVE",
     "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP", "CONVERSATION_STATE_CLOSED",
@@ -3711,6 +3712,7 @@ class CustomerMatch(Model):
     tickets: Sequence[MatchedTicket] = ()
     has_more_tickets: bool = False
     conversation_count: int = 0
+    single_request: bool = False
 
 class MatchedTicket(Model):
     ticket_id: str = ""
@@ -5252,6 +5254,7 @@ class ListReportSubscriptionsRequest(Model): ...
 class ListReportSubscriptionsResponse(Model):
     subscriptions: Sequence[ReportSubscription] = ()
     email_accounts: Sequence[str] = ()
+    suggested_account: str = ""
 
 class SetReportSubscriptionRequest(Model):
     request_id: str = ""
@@ -5286,11 +5289,21 @@ class RetentionSettings(Model):
     audit_days: int = 0
     purge_hours: int = 0
 
-class GetRetentionSettingsRequest(Model): ...
+class GetRetentionSettingsRequest(Model):
+    proposed: RetentionSettings = UNSET
 
 class GetRetentionSettingsResponse(Model):
     settings: RetentionSettings = UNSET
     revision: int = 0
+    expired: ExpiredRecords = UNSET
+
+class ExpiredRecords(Model):
+    tickets: int = 0
+    profiles: int = 0
+    files: int = 0
+    reports: int = 0
+    audit: int = 0
+    missing_cells: Sequence[str] = ()
 
 class SetRetentionSettingsRequest(Model):
     request_id: str = ""
@@ -5891,6 +5904,7 @@ class Ticket(Model):
     reach: Reach = "REACH_UNSPECIFIED"
     reply_email: str = ""
     link_withheld: bool = False
+    link_failed: bool = False
     undelivered: bool = False
     spam: bool = False
     customer_tags: Sequence[str] = ()
@@ -6589,6 +6603,7 @@ class CustomerEmail(Model):
     confirmed: bool = False
     available: bool = False
     link_withheld: bool = False
+    link_failed: bool = False
 
 class GetMyEmailRequest(Model):
     ticket_id: str = ""
