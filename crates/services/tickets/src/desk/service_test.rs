@@ -331,7 +331,8 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
     assert_eq!((found.tags, found.disposition), (tagged.tags, "resolved".to_owned()));
     let records = desk.memory.groups[1].records();
     let mut events: Vec<_> = records.events_after(0).map(|entry| entry.event.clone()).collect();
-    events.retain(|event| !event.kind.starts_with("ticket."));
+    // The tags are the ticket's, which has events of its own.
+    events.retain(|event| event.kind.starts_with("conversation."));
     let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
     assert_eq!(kinds, ["conversation.disposition_set"]);
     assert!(!format!("{events:?}").contains("private"));
