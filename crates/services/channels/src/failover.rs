@@ -4,11 +4,8 @@
 //! over. It fails over only if a reply waits or its customer has just written, whether or not it has
 //! an open conversation.
 
-pub(crate) mod breaker;
 #[cfg(test)]
 mod failover_test;
-pub(crate) mod health;
-pub(crate) mod relay;
 mod routing;
 
 use kit::{DAY_MS, HOUR_MS, MINUTE_MS, Stored, Transaction};

@@ -22,7 +22,7 @@ use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
 
-use crate::failover::relay;
+use crate::accounts::relay;
 use crate::model::{identity, ticket_cell};
 use crate::outbound::delivery::GetTicketRequest;
 use crate::tickets_test::Ticket;

@@ -6,8 +6,8 @@ use kit::{Address, Transaction, not_allowed};
 use ports::requests::errors::{RefusalExt as _, refusal};
 use proto_api::v1::{ErrorReason, Refusal};
 
+use crate::accounts::relay::internal;
 use crate::accounts::settings::is_listed;
-use crate::failover::relay::internal;
 use crate::inbound::trail::OutboundLine;
 use crate::model::{hash, identity, identity_id};
 use crate::outbound::rules::{self, SendRestriction, millis};

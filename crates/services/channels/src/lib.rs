@@ -6,10 +6,10 @@
 //!
 //! | Part | Contents |
 //! | --- | --- |
-//! | `accounts` | Channel accounts: their settings, their sign-in at a provider, and their tests. |
+//! | `accounts` | Channel accounts: their settings, their health, and the polls and other calls to their providers. |
 //! | `inbound` | A message's way from its provider to its ticket's conversation. |
 //! | `outbound` | A message's way from the outbox to its provider, and the report's way back. |
-//! | `failover` | The health of providers, and where a ticket's replies go. |
+//! | `failover` | Where a ticket's replies go while its channel is down. |
 //! | `model`, `tokens` | The records, and the tokens that tie an answer to its ticket. |
 //! | `service`, `handle` | The adapters, the state that the parts share, and what other services call. |
 //! | `portable`, `redaction` | What imports, exports and redactions need. |
@@ -81,7 +81,7 @@ pub fn register(
     let metrics = metrics::Metrics::new(&registry.metrics);
     let service = Arc::new(Channels::new(context.clone(), files, customers, factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();
-    context.peers.serve(failover::relay::METHOD, &peer);
+    context.peers.serve(accounts::relay::METHOD, &peer);
     service.customers.channels.set(&(service.clone() as _));
     let data: Arc<dyn PersonalData> = service.clone();
     context.extensions.personal_data.lock().push(Arc::downgrade(&data));

@@ -18,7 +18,7 @@ use proto_api::v1::Refusal;
 use tokio::sync::Semaphore;
 
 use crate::accounts::grants::StoredTokens;
-use crate::failover::health::Monitor;
+use crate::accounts::health::Monitor;
 use crate::inbound::health::Waiting;
 use crate::inbound::mail_loops::LoopDetector;
 use crate::inbound::screening::budget::Budget;

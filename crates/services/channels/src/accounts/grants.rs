@@ -12,7 +12,7 @@ use prost::Message as _;
 use proto_api::v1::Refusal;
 use tokio::time::timeout;
 
-use crate::failover::relay::internal;
+use crate::accounts::relay::internal;
 use crate::stored::{Account, GrantTokens};
 
 /// The options that identify a grant. A new client secret keeps the tokens.

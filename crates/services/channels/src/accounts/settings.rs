@@ -17,8 +17,8 @@ use types::routing_config::ChannelAccountConfig;
 
 use crate::accounts::diagnosis;
 use crate::accounts::grants::{grant_of, tokens_name};
+use crate::accounts::health::health_event;
 use crate::accounts::problems::from_public;
-use crate::failover::health::health_event;
 use crate::inbound::webhook::state::summarize;
 use crate::mail_fields::is_address;
 use crate::model::{account_key, secret_name};

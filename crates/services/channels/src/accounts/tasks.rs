@@ -10,10 +10,10 @@ use proto_api::v1::Refusal;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::accounts::breaker::{DELAY_MAX, SIGN_IN_INTERVAL};
+use crate::accounts::health::TICK;
 use crate::accounts::problems::to_problem;
-use crate::failover::breaker::{DELAY_MAX, SIGN_IN_INTERVAL};
-use crate::failover::health::TICK;
-use crate::failover::relay::concerns_only_polling;
+use crate::accounts::relay::concerns_only_polling;
 use crate::inbound::rewind::period_of;
 use crate::inbound::trail::failure_name;
 use crate::inbound::webhook::state::summarize;

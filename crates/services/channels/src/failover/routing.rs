@@ -8,7 +8,7 @@ use kit::wording::locales;
 use kit::{Address, Stored, Transaction};
 use proto_api::v1::Refusal;
 
-use crate::failover::health::event;
+use crate::accounts::health::event;
 use crate::model::{WEEK_MS, hash, identity_id, queued_id};
 use crate::service::Channels;
 use crate::stored::{Alias, Health, Purpose, Queued, Routing};

@@ -15,8 +15,8 @@ use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::accounts::relay::from_refusal;
 use crate::accounts::settings::is_listed;
-use crate::failover::relay::from_refusal;
 use crate::inbound::compose::KEPT_BYTES_MAX;
 use crate::inbound::held::asked_delay;
 use crate::inbound::screening::budget_key;

@@ -17,8 +17,8 @@ use ports::requests::CONTROL_GROUP;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::accounts::breaker::RETRY_INTERVAL;
 use crate::accounts::problems::{from_public, to_problem};
-use crate::failover::breaker::RETRY_INTERVAL;
 use crate::outbound::rules::millis;
 use crate::service::Channels;
 use crate::stored::{Account, Hold};

@@ -17,7 +17,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use tokio::sync::OnceCell;
 
 use crate::accounts::failed_calls::without_message;
-use crate::failover::relay::{Call, from_refusal, internal};
+use crate::accounts::relay::{Call, from_refusal, internal};
 use crate::inbound::masking::mask_error;
 use crate::model::WEEK_MS;
 use crate::outbound::hold::{Evidence, REFUSED};

@@ -19,8 +19,8 @@ use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Refusal};
 
 use crate::Delivery;
+use crate::accounts::health::event;
 use crate::accounts::problems::{failure_reason, without_cause};
-use crate::failover::health::event;
 use crate::model::{hash, queued_id};
 use crate::outbound::hold::held_reason;
 use crate::outbound::rules::{RETRY, millis};

@@ -12,8 +12,8 @@ use ports::requests::CONTROL_GROUP;
 use proto_api::v1::Refusal;
 use tokio::time::sleep;
 
+use crate::accounts::health::TICK;
 use crate::failover::RECENT_MS;
-use crate::failover::health::TICK;
 use crate::model::{account_key, identity, recent_prefix, ticket_cell};
 use crate::service::Channels;
 use crate::stored::{Account, Contact, Health, OutboxTask, SweepState};

@@ -17,7 +17,7 @@ use proto_api::v1::Refusal;
 use types::version::VERSION_11;
 
 use crate::accounts::problems::failure_reason;
-use crate::failover::relay::CallError;
+use crate::accounts::relay::CallError;
 use crate::inbound::trail::OutboundLine;
 use crate::model::{hash, identity_id};
 use crate::outbound::hold::held_reason;

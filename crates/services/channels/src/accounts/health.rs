@@ -15,9 +15,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use types::ids::SiteId;
 
+use crate::accounts::breaker::{self, Breaker, PROBE_TIMEOUT_MAX, RETRY_INTERVAL, SendFailures};
 use crate::accounts::problems::from_public;
-use crate::failover::breaker::{self, Breaker, PROBE_TIMEOUT_MAX, RETRY_INTERVAL, SendFailures};
-use crate::failover::relay::internal;
+use crate::accounts::relay::internal;
 use crate::service::Channels;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, Health, SiteState};

@@ -14,7 +14,7 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::failover::health::{Site, TICK};
+use crate::accounts::health::{Site, TICK};
 use crate::inbound::trail::failure_name;
 use crate::model::hash;
 use crate::outbound::pacing::TURN_WAIT;
