@@ -204,7 +204,7 @@ impl Channels {
                 Ok(Fate::of_report(&report.status))
             }
             Event::Ignored { .. } => Ok(Fate::Ignored),
-            Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
+            Event::Suspended(data) => Box::pin(self.suspend_unless_allowed(account, data)).await,
         }
     }
 

@@ -59,9 +59,10 @@ async fn read_or_check_room<R: AssetRecord>(
         Some(record) if record.value.is_deleting() => Err(contended()),
         None if store.local_control().0.usage_of(R::KIND).records >= R::COUNT_MAX => {
             let message = format!(
-                "there are {} {}, which is the limit; unused ones are deleted after a week",
+                "there are {} {}, which is the limit; unused ones are deleted after {} days",
                 R::COUNT_MAX,
-                R::PLURAL
+                R::PLURAL,
+                CHECK_INTERVAL_MS / DAY_MS
             );
             Err(refusal(ErrorReason::RecordQuotaExceeded, message))
         }

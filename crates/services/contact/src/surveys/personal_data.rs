@@ -33,7 +33,7 @@ fn erase_survey(survey: &Survey, writes: &mut Transaction) {
     });
 }
 
-fn exported((_, survey): (u32, Survey)) -> (&'static str, Value) {
+fn exported(survey: &Survey) -> (&'static str, Value) {
     let value = json!({
         "surveyId": survey.id, "answeredWallMs": survey.answered_wall_ms, "score": survey.score,
         "speed": survey.speed, "resolution": survey.resolution, "attitude": survey.attitude,
@@ -57,14 +57,14 @@ impl PersonalData for Surveys {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let scan = Scan::index_key(Survey::KIND, &subject.identity.index_key());
         let surveys = self.context.store.scan_cells::<Survey>(scan).await?;
-        Ok(surveys.into_iter().map(exported).collect())
+        Ok(surveys.iter().map(|(_, survey)| exported(survey)).collect())
     }
 
     async fn export_request(
         &self,
         request: &SingleRequest,
     ) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        Ok(self.about_request(request).await?.into_iter().map(exported).collect())
+        Ok(self.about_request(request).await?.iter().map(|(_, survey)| exported(survey)).collect())
     }
 
     async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {

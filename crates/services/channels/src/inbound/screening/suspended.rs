@@ -104,7 +104,7 @@ impl Channels {
 
     /// Suspends what an adapter has doubts about, unless its sender is always allowed. A contact
     /// form's mail is no automatic answer, whatever subject its user has chosen.
-    pub(crate) async fn accept_doubtful(
+    pub(crate) async fn suspend_unless_allowed(
         &self,
         account: &str,
         data: Suspended,
