@@ -480,7 +480,9 @@ async fn a_suggestion_is_grounded_in_likely_articles_and_needs_access() {
         Vec::from_iter(suggested.sources.iter().map(|source| &source.article_id)),
         ["luggage.de"]
     );
-    let messages = fixture.server.requests.lock().remove(0).1["messages"].take();
+    // The knowledge base also asks the endpoint for embeddings.
+    let requests = fixture.server.requests.lock();
+    let messages = requests.iter().find_map(|(_, body)| body.get("messages")).unwrap();
     let [instructions, input] = [0, 1].map(|at| messages[at]["content"].to_string());
     assert!(input.contains(QUESTION) && input.contains("All about luggage"));
     assert!(!instructions.contains(QUESTION) && !input.contains("weather"));
