@@ -25,7 +25,7 @@ use crate::stored::Profile;
 use crate::{AddressForm, Customers, RequestVisibility, contact_address, v1};
 
 /// The tickets that the description of a match names.
-const LISTED_TICKETS_MAX: usize = 20;
+pub(crate) const LISTED_TICKETS_MAX: usize = 20;
 /// The identities that a search finds by the address that they gave. Anyone can give any address.
 const SEARCHED_HOLDERS_MAX: usize = 50;
 /// The matches that are read or written at once.

@@ -15,6 +15,7 @@ use proto_api::v1::{ConversationSummary, Refusal};
 use serde_json::Value;
 
 use crate::model::hash_of;
+use crate::privacy::matches::LISTED_TICKETS_MAX;
 use crate::{Customers, v1};
 
 /// A request that has an address.
@@ -39,13 +40,21 @@ impl RequestMatch {
 
     pub(crate) fn describe(&self) -> v1::CustomerMatch {
         let Address { account, customer: address } = self.request.customer.clone();
-        let ticket_id = SingleRequest::ticket_of(&self.stand_in).unwrap_or_default().to_owned();
+        let ids = &self.request.ticket_ids;
+        let listed =
+            |id: &String| v1::MatchedTicket { ticket_id: id.clone(), subject: String::new() };
+        let mut tickets = Vec::from_iter(ids.iter().take(LISTED_TICKETS_MAX).map(listed));
+        if let Some(own) = tickets.first_mut() {
+            own.subject.clone_from(&self.request.subject);
+        }
+
         v1::CustomerMatch {
             match_id: self.id(),
             name: self.request.customer_name.clone(),
             identities: vec![v1::Identity { account, address, verified: false }],
             confirmed: self.is_confirmed,
-            tickets: vec![v1::MatchedTicket { ticket_id, subject: self.request.subject.clone() }],
+            tickets,
+            has_more_tickets: ids.len() > LISTED_TICKETS_MAX,
             conversation_count: self.request.conversation_ids.len() as u32,
             single_request: true,
             ..v1::CustomerMatch::default()

@@ -24,7 +24,7 @@ use crate::model::policy::{Policy, label, push_recent};
 use crate::model::start::{DEFAULT_SUBJECT, split_record, subject_of};
 use crate::stored::{EntryRecord, MergeCursor, Owner, TicketRecord};
 use crate::v1::{
-    self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, Reach, ReplyState, Ticket,
+    self, ActorKind, CustomField, EntryKind, FieldChange, FieldKind, ReplyState, Ticket,
     TicketChanges, TicketChannel, TicketStatus,
 };
 use crate::{CustomerAccess, Shared, Tickets};
@@ -42,12 +42,12 @@ kit::declare_handlers!(|service: &Shared, request, call| {
 });
 
 /// Returns true for one identity, and for one address that writes to two mailboxes. Two people at one
-/// browser share an identity, but have confirmed different addresses.
+/// browser share an identity, but have given different addresses.
 fn is_same_customer(one: &Ticket, other: &Ticket) -> bool {
     let is_email = |ticket: &Ticket| ticket.channel() == TicketChannel::Email;
-    let are_confirmed = one.reach() == Reach::Email && other.reach() == Reach::Email;
+    let have_addresses = !one.reply_email.is_empty() && !other.reply_email.is_empty();
     one.customer == other.customer
-        && (!are_confirmed || one.reply_email == other.reply_email)
+        && (!have_addresses || one.reply_email == other.reply_email)
         && (one.account == other.account || (is_email(one) && is_email(other)))
 }
 

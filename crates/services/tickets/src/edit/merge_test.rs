@@ -242,10 +242,10 @@ async fn users_of_one_form_stay_two_customers_after_a_merge() {
 async fn visitors_address_is_carried_over_and_keeps_two_people_apart_in_a_merge() {
     let fixture = Fixture::start();
     let mut ids = Vec::new();
-    for address in [ANN, BOB] {
+    for (address, reach) in [(ANN, Reach::Email), (BOB, Reach::EmailUnconfirmed)] {
         let id = fixture.create(|request| request.description = comment(address, true)).await;
         let confirm = |edit: &mut crate::edit::Edit| {
-            edit.ticket.set_reach(Reach::Email);
+            edit.ticket.set_reach(reach);
             address.clone_into(&mut edit.ticket.reply_email);
             Ok(true)
         };
