@@ -9,12 +9,13 @@
 use std::sync::Arc;
 
 use futures::future::{join_all, try_join_all};
-use kit::{Address, PersonalData, SingleRequest, has_ended};
+use kit::block_list::ANONYMOUS_PREFIX;
+use kit::{Address, PersonalData, SingleRequest, Transaction, has_ended};
 use ports::requests::errors::is_conversation_gone;
 use proto_api::v1::{ConversationSummary, Refusal};
 use serde_json::Value;
 
-use crate::model::hash_of;
+use crate::model::{cell_of, hash_of};
 use crate::privacy::matches::LISTED_TICKETS_MAX;
 use crate::{Customers, v1};
 
@@ -126,6 +127,8 @@ impl Customers {
             self.write_tombstone(home, &id, now_ms).await?;
         }
 
+        self.forget_name(&request).await?;
+
         let store = &self.context.store;
         let mut others = self.personal_data();
         others.retain(|service| !Arc::ptr_eq(service, &owner));
@@ -135,5 +138,26 @@ impl Customers {
         }
         join_all(erasures).await.into_iter().collect::<Result<(), Refusal>>()?;
         owner.erase_request(&request).await
+    }
+
+    /// Removes the name that a shared identity's profile has taken from a request. The next request
+    /// gives it another.
+    async fn forget_name(&self, request: &SingleRequest) -> Result<(), Refusal> {
+        let Some(found) = self.lookup(&request.customer).await?.profile else {
+            return Ok(());
+        };
+        let name = &request.customer_name;
+        let is_from_request =
+            found.value.is_automatic() || request.customer.customer.starts_with(ANONYMOUS_PREFIX);
+        if !is_from_request || name.is_empty() || found.value.details().name != *name {
+            return Ok(());
+        }
+
+        let mut profile = found.value.clone();
+        profile.details.get_or_insert_default().name.clear();
+        profile.revision = self.context.store.era().next(profile.revision);
+        let mut writes = Transaction::default();
+        writes.update(&found, &profile).use_reserve();
+        self.commit(cell_of(&profile.id)?, writes).await
     }
 }

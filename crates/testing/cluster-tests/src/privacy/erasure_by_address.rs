@@ -188,7 +188,11 @@ impl Center {
     async fn leave_message(&self, browser: &Client, address: &str, text: &str) {
         let set = SetMyEmailRequest { address: address.to_owned(), ..Default::default() };
         browser.call(set).await.unwrap();
-        let open = OpenRequest { text: text.to_owned(), ..Default::default() };
+        let open = OpenRequest {
+            text: text.to_owned(),
+            display_name: text.to_owned(),
+            ..Default::default()
+        };
         browser.customer().open(open).await.unwrap();
         let has_address = async || (self.ticket(text).await.reply_email == address).then_some(());
         until("the ticket has the address", has_address).await;
@@ -514,6 +518,8 @@ async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
     let [found] = <[_; 1]>::try_from(center.matches(JO).await).unwrap();
     assert!(found.confirmed && found.single_request);
     center.check_only_reaches(JO, Vec::new(), &of_jo, &of_other).await;
+    let exported = format!("{:?}", center.export(OTHER, &[]).await);
+    assert!(!exported.contains("from-jo"), "the browser's profile has Jo's name: {exported}");
 
     // Anyone can put any address in `Reply-To`, so the admin chooses.
     let of_sam = center.form_mail(SAM, "form-of-sam").await;
