@@ -64,6 +64,7 @@ pub use crm::CrmOrder;
 pub use first_name::first_name;
 pub use import::{ImportBatch, ROWS_MAX, split_import};
 pub use model::FIELDS_MAX;
+pub use privacy::is_ticket_id;
 pub use proof::CustomerProfile;
 pub use requests::{CustomerRequests, ListedTicket, RequestVisibility};
 

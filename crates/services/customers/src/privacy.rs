@@ -69,6 +69,15 @@ pub(crate) enum Target {
     Identity(Address, Vec<Address>),
     /// An email address or a phone number, on every account.
     Address(String),
+    /// The ID of a ticket, for its request alone.
+    Request(String),
+}
+
+/// Returns true for a text like `T1-1042`.
+pub fn is_ticket_id(text: &str) -> bool {
+    let numbers = text.strip_prefix('T').and_then(|rest| rest.split_once('-'));
+    numbers
+        .is_some_and(|(cell, number)| cell.parse::<u32>().is_ok() && number.parse::<u64>().is_ok())
 }
 
 impl Customers {
@@ -85,8 +94,11 @@ impl Customers {
             return Ok(Target::Profile(id.to_owned()));
         }
         if let Some(key) = key.filter(|key| key.account.is_empty()) {
-            let problem =
-                "must be an email address or a number like +4930123456, or have an account";
+            if is_ticket_id(&key.address) {
+                return Ok(Target::Request(key.address.clone()));
+            }
+            let problem = "must be an email address, a number like +4930123456 or a ticket's ID, or \
+                           have an account";
             let address = contact_address(&key.address);
             return address.map(Target::Address).ok_or_else(|| field_invalid("identity", problem));
         }
@@ -245,10 +257,10 @@ impl Customers {
                 let cell = self.context.cell_for_request(call, request_id, &identity.account, home);
                 Ok(AwaitedJob { cell: cell.await?, id: hash_of(identity) })
             }
-            Target::Address(address) => {
+            Target::Address(name) | Target::Request(name) => {
                 let cell = self.context.cluster.first_cell();
                 let cell = cell.ok_or_else(|| internal("the cluster has no cell"))?;
-                Ok(AwaitedJob { cell, id: identity_id("", address) })
+                Ok(AwaitedJob { cell, id: identity_id("", name) })
             }
         }
     }

@@ -57,6 +57,13 @@ pub trait CustomerRequests: Send + Sync {
         limit: usize,
     ) -> Result<Vec<ListedTicket>, Refusal>;
 
+    /// Returns the [stand-in](kit::SingleRequest::stand_in) of a ticket's request, or `None` if the
+    /// ticket does not exist.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` for a malformed ID.
+    async fn stand_in(&self, ticket_id: &str) -> Result<Option<Address>, Refusal>;
+
     /// Adds the replies that only the ticket's timeline has, such as mails, to the last page of a
     /// conversation's transcript. Their sequence numbers are stable, and above those of all items.
     async fn add_replies(

@@ -84,6 +84,9 @@ impl PersonalData for Others {
 /// Agents see every customer, except those on the account `web-de`.
 #[async_trait::async_trait]
 impl CustomerRequests for Others {
+    async fn stand_in(&self, _: &str) -> Result<Option<Address>, Refusal> {
+        Ok(None)
+    }
     async fn request_visibility(
         &self,
         _: &Principal,

@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 use crate::Tickets;
 use crate::conversation::threads::{Located, REDIRECTS_MAX};
+use crate::customer::single_requests::stand_in_for;
 use crate::model::entities::{Dimension, alias_key, base_of, customer_key};
 use crate::model::policy::Policy;
 use crate::stored::TicketRecord;
@@ -293,6 +294,10 @@ impl ConversationPrivacy for Tickets {
 
 #[async_trait::async_trait]
 impl CustomerRequests for Tickets {
+    async fn stand_in(&self, ticket_id: &str) -> Result<Option<Address>, Refusal> {
+        Ok(self.find(ticket_id).await?.map(|(_, found)| stand_in_for(&found.value)))
+    }
+
     async fn add_replies(
         &self,
         page: &mut SupervisorServiceGetTranscriptResponse,

@@ -10,7 +10,7 @@ use crate::support::error::CliError;
 #[derive(Args)]
 pub(super) struct SelectionArgs {
     /// Email address, phone number like `+4930123456`, profile ID, identity as `ACCOUNT:ADDRESS`, or
-    /// conversation ID.
+    /// conversation ID. A ticket ID names only that request.
     pub(super) customer: String,
     /// Include an unconfirmed match, by the ID that the command lists. Can be repeated.
     #[arg(long, value_name = "MATCH")]
@@ -34,15 +34,18 @@ async fn find(client: &Client, customer: &str) -> Result<Selection, CliError> {
     let mut request = api::GetCustomerRequest::default();
     if let Some((account, address)) = customer.split_once(':') {
         request.identity = key(account, address);
-    } else if customer.contains('@') || customer.starts_with('+') {
+    } else if customer.contains('@')
+        || customer.starts_with('+')
+        || customers::is_ticket_id(customer)
+    {
         return Ok(Selection { identity: key("", customer), ..Selection::default() });
     } else if customer.starts_with("cus_") {
         customer.clone_into(&mut request.customer_id);
     } else if customer.contains('-') {
         customer.clone_into(&mut request.conversation_id);
     } else {
-        let forms = "an email address, a number like +4930123456, a profile ID, ACCOUNT:ADDRESS or \
-                     a conversation ID";
+        let forms = "an email address, a number like +4930123456, a profile ID, ACCOUNT:ADDRESS, \
+                     a conversation ID or a ticket ID";
         return Err(CliError::usage(format!("{customer} is not {forms}")));
     }
 
@@ -108,16 +111,19 @@ impl Selection {
     }
 
     /// Returns an argument for each match that is not included, which names it without the address.
-    /// A single request has none, because its identity would also name other people's requests.
     pub(super) fn left_out(&self) -> Vec<String> {
         let name = |found: &api::CustomerMatch| match found.identities.first() {
+            // Its identity would also name other people's requests.
+            _ if found.single_request => {
+                found.tickets.first().map(|ticket| ticket.ticket_id.clone()).unwrap_or_default()
+            }
             Some(first) if found.customer_id.is_empty() => {
                 format!("{}:{}", first.account, first.address.escape_debug())
             }
             _ => found.customer_id.clone(),
         };
         let left = self.listed.matches.iter().filter(|found| !self.includes(found));
-        left.filter(|found| !found.single_request).map(name).collect()
+        left.map(name).collect()
     }
 
     /// Lists the matches that are included, such as `erased`, and then those that are not.
@@ -164,8 +170,15 @@ mod tests {
             found("b", "", false),
             found("c", "", false),
             found("d", "cus_1", false),
-            api::CustomerMatch { single_request: true, ..found("e", "", false) },
+            api::CustomerMatch {
+                single_request: true,
+                tickets: vec![api::MatchedTicket {
+                    ticket_id: "T1-7".to_owned(),
+                    ..Default::default()
+                }],
+                ..found("e", "", false)
+            },
         ];
-        assert_eq!(selection.left_out(), ["web:anonymous:c", "cus_1"]);
+        assert_eq!(selection.left_out(), ["web:anonymous:c", "cus_1", "T1-7"]);
     }
 }

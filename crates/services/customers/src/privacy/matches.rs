@@ -292,6 +292,10 @@ impl Customers {
                 }
             }
             Target::Address(address) => next = Some(address.clone()),
+            Target::Request(ticket_id) => {
+                let found = self.requests.get()?.stand_in(ticket_id).await?;
+                matches.stand_ins.extend(found.map(|stand_in| (stand_in, true)));
+            }
         }
 
         let mut unconfirmed = BTreeSet::new();

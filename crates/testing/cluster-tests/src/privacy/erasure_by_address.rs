@@ -529,6 +529,12 @@ async fn request_in_a_shared_browser_or_from_a_form_belongs_to_its_address() {
     let match_ids = unconfirmed.map(|found| found.match_id).collect();
     center.check_only_reaches(SAM, match_ids, &of_sam, &of_other).await;
 
+    // A request that is left out loses the address, and its ticket's ID then names it.
+    let of_lee = center.form_mail("lee@example.com", "form-of-lee").await;
+    let identity = on_any_account("lee@example.com");
+    center.erase(EraseCustomerRequest { identity, ..Default::default() }).await;
+    center.check_only_reaches(&of_lee.ticket_id, Vec::new(), &of_lee, &of_other).await;
+
     // The audit log has one target for an address, however it is typed.
     let identity = on_any_account("\u{200b}Kim@example.com\u{a0}");
     center.erase(EraseCustomerRequest { identity, ..Default::default() }).await;
