@@ -8,8 +8,9 @@ use kit::agent_plans::AgentDevelopment;
 use kit::testing::{FixedStaff, set_retention};
 use kit::{DAY_MS, Retention, Settings as _};
 use ports::requests::access::visibility::may_qualify;
+use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, Principal, Role};
+use proto_api::v1::{ErrorReason, GetLayoutRequest, Principal, Role};
 use reports::MeasureRow;
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing};
 use types::routing_config::{AgentProfile, Level};
@@ -47,10 +48,17 @@ fn supervisor_of(site: &str) -> Principal {
     Principal { sites: vec![site.to_owned()], ..STAFF.principal("sue") }
 }
 
+/// Names no home of any cell.
+fn engine(handlers: &mut Handlers<()>) {
+    handlers
+        .add::<GetLayoutRequest>(|(), _, _| Box::pin(std::future::ready(Ok(Default::default()))));
+}
+
 impl Fixture {
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.clock.advance_ms(DAY_MS);
+        node.serve_engine(&[engine], ());
         let deps = fixture_test::deps(&mut node, STAFF);
         let schedules = fixture_test::schedules(&mut node, &deps);
         let service =
@@ -166,7 +174,8 @@ async fn figures_name_a_missing_site_and_are_reused_while_settings_apply_at_once
     let fixture = Fixture::start();
     let get = async || fixture.call(ANNA, v1::GetScorecardsRequest::default()).await.unwrap();
     fixture.memory.groups[2].set_quorum(false);
-    assert!(get().await.missing_sites.contains(&"sha".to_owned()));
+    // The reviews report the cell, and the history its site.
+    assert_eq!(get().await.missing_sites, ["c2", "sha"]);
 
     fixture.memory.groups[2].set_quorum(true);
     let quality = Some(v1::ScorecardGoal { weight: 0, target: 85.0 });
