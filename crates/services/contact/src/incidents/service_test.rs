@@ -460,9 +460,10 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         ..Default::default()
     };
     let healthy = [node("fra", true, false), node("fra", false, false), node("iad", false, true)];
+    let revision = fixture.memory.groups[0].records().revision();
     *fixture.cluster.nodes.lock() = healthy.into();
     fixture.run_for(20).await;
-    assert_eq!(fixture.memory.groups[0].records().revision(), 0);
+    assert_eq!(fixture.memory.groups[0].records().revision(), revision);
     fixture.cluster.nodes.lock()[0].is_reachable = false;
     fixture.run_for(9).await;
     assert_eq!(fixture.states().await, []);
