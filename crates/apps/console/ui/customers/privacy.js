@@ -94,7 +94,8 @@ function MatchList({ matches: { query, matchIds, choose }, heading, hint }) {
     const { matchId } = match;
     const isChosen = matchIds.includes(matchId);
     const toggle = () => choose(isChosen ? matchIds.filter((id) => id !== matchId) : [...matchIds, matchId]);
-    const label = t("matchInclude", { name: profileName(customerOf(match)) });
+    const ticketId = match.singleRequest && match.tickets[0]?.ticketId;
+    const label = t("matchInclude", { name: ticketId || profileName(customerOf(match)) });
     return html`<${MatchCard} key=${matchId} match=${match}><${Checkbox} label=${label} checked=${isChosen} onChange=${toggle} /><//>`;
   }
   return whenLoaded(query, ({ matches }) => {
