@@ -5,7 +5,7 @@ use std::time::Duration;
 use channel_adapter::{
     Event, FileContent, InboundFile, InboundMessage, Mailbox, SenderCheck, Suspended,
 };
-use kit::{DAY_MS, DataSubject};
+use kit::{DAY_MS, DataSubject, Headroom};
 use ports::requests::access::visibility::UNPROVEN_PREFIX;
 use ports::requests::errors::refusal;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
@@ -492,10 +492,13 @@ async fn refused_mail_is_held_or_suspended_and_arrives_once() {
 
 #[tokio::test(start_paused = true)]
 async fn large_doubtful_mail_is_listed_even_if_its_original_has_no_room() {
-    let node = Fixture::start().await;
-    *node.world.file_refusal.lock() = Some(refusal(ErrorReason::RecordQuotaExceeded, "full"));
+    let mut config = platform::config::Config::default();
+    config.records.cell_quota_mib = 4;
+    let node = Fixture::with(config).await;
+    kit::testing::fill(&node.context.store, 2, Headroom::None).await;
     node.deliver(MAIL, Event::Suspended(forged(&"x".repeat(300_000)))).await;
     assert_eq!(suspended(&node, false).await.len(), 1);
+    assert!(files::testing::stored(&node.memory).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
