@@ -249,6 +249,15 @@ async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
 
 #[tokio::test(start_paused = true)]
 async fn item_whose_address_is_none_on_its_channel_is_skipped() {
+    skips_what_is_no_address(true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn item_without_an_email_address_is_skipped_before_the_mailbox_is_connected() {
+    skips_what_is_no_address(false).await;
+}
+
+async fn skips_what_is_no_address(is_connected: bool) {
     let (env, _) = env_with_running_clock(6407);
     let dev = formed(&env, false).await;
     let admins = [client_of(&env, &dev.api_addresses()[..1])];
@@ -256,7 +265,9 @@ async fn item_whose_address_is_none_on_its_channel_is_skipped() {
     let options = [("kind".to_owned(), "mailbox".to_owned())].into();
     let settings = Some(ChannelSettings { adapter, options, ..Default::default() });
     let connect = SetChannelRequest { account: "mail-us".into(), settings, ..Default::default() };
-    admins[0].call(connect).await.unwrap();
+    if is_connected {
+        admins[0].call(connect).await.unwrap();
+    }
 
     let mut file = "{\"antiphon_export\":1}\n".to_owned();
     for address in ["n/a", "sam.example.com", "sam@example.com", "shop.zendesk.com/users/7"] {
