@@ -214,8 +214,10 @@ async fn export_of_format_6_keeps_the_tickets_of_departments_private() {
     let dev = formed(&env, false).await;
     let admins = [client_of(&env, &dev.api_addresses()[..1])];
     let file = include_str!("../../../../../tests/data/golden/format-6.jsonl");
-    let refused = import(&admins, file, true).await;
-    assert!(refused.problem.contains("antiphon user add"), "{refused:?}");
+    let import_id = start(&admins[0], file, true).await.import_id;
+    let whole = SendImportFileRequest { import_id, offset: 0, data: Bytes::from(file) };
+    let refused = admins[0].call(whole).await.unwrap_err();
+    assert!(refused.message.contains("antiphon user add"), "{refused:?}");
 
     let admin = auth::v1::AddUserRequest {
         name: "ada".to_owned(),

@@ -103,7 +103,7 @@ pub(super) fn read_script() -> Script {
 
 /// Reads the files at run time, so that a change to them needs no build.
 pub(super) fn read_files(files: &[&str]) -> Script {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/access_matrix");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/access/matrix");
     let mut script = Script::new();
     for file in files {
         let text = std::fs::read_to_string(dir.join(file)).unwrap();
