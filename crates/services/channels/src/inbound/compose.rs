@@ -287,8 +287,11 @@ impl Incoming {
         };
         // Intake rules and offers read the subject of a new request.
         let starts_ticket = self.ticket_id.is_empty() && !self.is_late_file;
-        let subject = self.mail.as_ref().filter(|_| starts_ticket).map(|mail| &*mail.subject);
-        let whole = join_lines(&[subject.unwrap_or_default(), body.as_str(), warning]);
+        let subject = match &self.mail {
+            Some(mail) if starts_ticket => &*mail.subject,
+            _ => "",
+        };
+        let whole = join_lines(&[subject, body.as_str(), warning]);
         let whole = shortened(&whole, TEXT_BYTES_MAX);
         if validate::text(&whole).is_err() && self.attachments().is_empty() {
             EMPTY.to_owned()

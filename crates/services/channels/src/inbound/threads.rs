@@ -282,9 +282,11 @@ impl Channels {
             .filter(|mail| message.is_entry() && mail.references.is_empty())
             .filter(|mail| mail.to.is_empty() || mail.to.contains(&customer.customer))
             .and_then(|mail| subject_thread_id(&customer, &mail.subject, ""));
-        let Some(id) = id.filter(|_| self.is_mailbox(&customer.account)) else {
+        let Some(id) = id else { return Ok(None) };
+        if !self.is_mailbox(&customer.account) {
             return Ok(None);
-        };
+        }
+
         let thread = self.tickets.get()?.thread(&message.thread).await?;
         let wall_ms = self.context.now_ms();
         Ok(thread.map(|thread| MailThread { id, thread_key: thread.key, wall_ms }))

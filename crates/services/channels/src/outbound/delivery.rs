@@ -218,9 +218,11 @@ impl Channels {
     /// conversation and its replies go elsewhere.
     async fn move_to_widget(&self, thread: &Thread, id: &str) -> Result<Transaction, Refusal> {
         let is_current = thread.is_conversation_open && thread.conversation_id == id;
-        let Some(current) = self.routing(thread).await?.route.filter(|_| is_current) else {
-            return Ok(Transaction::default());
+        let current = match self.routing(thread).await?.route {
+            Some(route) if is_current => route,
+            _ => return Ok(Transaction::default()),
         };
+
         let own = Route {
             display_name: "Web".to_owned(),
             is_widget: true,

@@ -203,9 +203,9 @@ pub(crate) fn split(mut whole: Outgoing, limits: &Capabilities) -> Vec<Outgoing>
     let with_text = |text: &str| Outgoing { text: text.to_owned(), ..whole.clone() };
     let mut parts = Vec::from_iter(texts.map(with_text));
     for file in files {
-        match parts.last_mut().filter(|_| limits.combines_files) {
-            Some(last) => last.files.push(file),
-            None => parts.push(Outgoing { files: vec![file], ..whole.clone() }),
+        match parts.last_mut() {
+            Some(last) if limits.combines_files => last.files.push(file),
+            _ => parts.push(Outgoing { files: vec![file], ..whole.clone() }),
         }
     }
     parts

@@ -217,7 +217,7 @@ impl Tickets {
 
         // Nothing remembers a redacted secret, so no later mail can be searched for it. A reply
         // therefore repeats none.
-        let earlier = earlier.filter(|_| is_forward || !is_redacted);
+        let earlier = if is_redacted && !is_forward { None } else { earlier };
         let subject = subject_of(record, mail, earlier.as_ref());
         let headers = MailHeaders {
             from: self.sender_address(record),

@@ -204,18 +204,21 @@ impl Tickets {
         reply: &EntryRecord,
     ) -> Result<Option<Undo>, Refusal> {
         let is_latest = reply.entry().sequence == record.exchange().reply_sequence;
-        let Some(mut undo) = reply.undo.clone().filter(|_| is_latest) else {
+        if !is_latest {
             return Ok(None);
-        };
+        }
+        let Some(mut undo) = reply.undo.clone() else { return Ok(None) };
+
         while undo.reply_sequence != 0
             && let Some(previous) = self.entry(cell, &reply.ticket_id, undo.reply_sequence).await?
         {
             let previous = previous.value;
             let is_lost =
                 matches!(previous.reply_state(), ReplyState::Failed | ReplyState::Canceled);
-            let Some(earlier) = previous.undo.filter(|_| is_lost) else {
+            if !is_lost {
                 break;
-            };
+            }
+            let Some(earlier) = previous.undo else { break };
             let later = std::mem::replace(&mut undo, earlier);
             undo.clock.get_or_insert_default().include(later.clock.unwrap_or_default());
         }

@@ -122,8 +122,8 @@ async fn save(
     let is_new_mail = given.ticket_id.is_empty();
     require(!(is_new_mail && given.note), "draft.ticket_id", "is required for a note")?;
     let cell = cell_of(service, request)?;
-    let named = request.recipients.iter().filter(|_| !given.content.is_empty());
-    let keys = BTreeSet::from_iter(named.map(|to| recipient_key(&normalize::customer(to))));
+    let named = if given.content.is_empty() { &[] } else { request.recipients.as_slice() };
+    let keys = BTreeSet::from_iter(named.iter().map(|to| recipient_key(&normalize::customer(to))));
     let rule = || async {
         let mut draft = given.clone();
         let mut ticket = None;

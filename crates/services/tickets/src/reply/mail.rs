@@ -72,7 +72,7 @@ pub(crate) fn quoted_mail(
         if headers.is_doubtful() && !goes_to(headers.sender()) {
             continue;
         }
-        let reply_to = headers.reply_to.as_ref().filter(|_| headers.sender() == customer);
+        let reply_to = if headers.sender() == customer { headers.reply_to.as_ref() } else { None };
         let has_had = |address: &str| {
             headers.includes(address) || reply_to.is_some_and(|named| named.address == address)
         };

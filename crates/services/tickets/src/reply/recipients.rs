@@ -46,8 +46,10 @@ impl<'a> Mail<'a> {
 
     /// Returns the address to which an inbound mail redirects its answer.
     fn reply_to(&self) -> Option<&'a str> {
-        let named = self.headers.reply_to.as_ref().filter(|_| self.is_inbound);
-        named.map(|mailbox| mailbox.address.as_str())
+        if !self.is_inbound {
+            return None;
+        }
+        self.headers.reply_to.as_ref().map(|mailbox| mailbox.address.as_str())
     }
 
     /// Returns all addresses in the mail, except those of a listed contact form.

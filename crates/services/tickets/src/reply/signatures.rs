@@ -101,7 +101,7 @@ async fn set_template(
     require(!template.html.contains("src=\"cid:"), "html", problem)?;
     if !request.logo.is_empty() {
         let is_image = request.logo.len() <= LOGO_BYTES_MAX && logo(&template).is_some();
-        let file = service.files.small_mail("logo", &request.logo).filter(|_| is_image);
+        let file = if is_image { service.files.small_mail("logo", &request.logo) } else { None };
         require(file.is_some(), "logo", "must be a PNG, JPEG or GIF image of at most 32 KiB")?;
         template.logo_id = file.map(|file| file.attachment.id).unwrap_or_default();
     }
