@@ -186,9 +186,9 @@ rows! {
     Conflict, Aborted, Retryable, (Component("services/kit"));
     RecordQuotaExceeded, ResourceExhausted, Final, (Component("services/kit"));
     RequestTimeout, DeadlineExceeded, Retryable, (Component("apps/api"));
-    AlreadyAnswered, FailedPrecondition, Final, (Component("services/tickets"));
-    CursorExpired, OutOfRange, Final, (Component("services/tickets"));
-    EarlierMailPending, Aborted, Retryable, (Component("services/tickets"));
+    AlreadyAnswered, FailedPrecondition, Final, (Component("services/help-desk/tickets"));
+    CursorExpired, OutOfRange, Final, (Component("services/help-desk/tickets"));
+    EarlierMailPending, Aborted, Retryable, (Component("services/help-desk/tickets"));
     ModelAnswerIncomplete, FailedPrecondition, Final, (Component("services/self-service"));
 }
 

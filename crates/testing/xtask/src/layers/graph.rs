@@ -47,7 +47,7 @@ impl Package {
     /// Returns the group of a workspace crate: `model` for `crates/model/acd`, and `testing` for `chaos`.
     pub fn group(&self) -> Option<&str> {
         match self.manifest.as_deref()?.split('/').collect::<Vec<_>>()[..] {
-            ["crates", group, _, _] => Some(group),
+            ["crates", group, _, _] | ["crates", group @ "services", _, _, _] => Some(group),
             ["chaos", _] => Some("testing"),
             _ => None,
         }

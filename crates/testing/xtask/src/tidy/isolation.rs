@@ -27,7 +27,7 @@ pub const REAL_IMPLEMENTATIONS: &[&str] = &[
     "crates/base/platform/src/real/",
     "crates/engine/storage/src/archive/index/sled_index.rs",
     "crates/services/voice/src/hotline/server.rs",
-    "crates/services/tickets/src/search/directory.rs",
+    "crates/services/help-desk/tickets/src/search/directory.rs",
 ];
 /// A file that may keep process-wide state, because only tests enable it.
 pub const TEST_ONLY_GLOBALS: &str = "crates/model/acd/src/defects.rs";
