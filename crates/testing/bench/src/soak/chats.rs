@@ -238,11 +238,14 @@ pub async fn measure(cluster: &LocalCluster, office: &Office, seconds: u32) -> M
     let visitors_min = office.visitors.lowest();
     let desks_min = office.desks.lowest();
     let activity = office.activity.lock().clone();
+    let mut log = office.take_log();
 
-    // The messages that are still on their way are the slowest, so they count too.
+    // The messages that are still on their way are the slowest, so they count too. The calls of this
+    // quiet time do not, unless they fail.
     office.close();
     count_down(|| ledger.outstanding().total(), PATIENCE).await;
     ledger.take_delivery_times().into_iter().for_each(|time| deliveries.record(time));
+    log.add_errors_of(office.take_log());
     Measured {
         visitors_min,
         desks_min,
@@ -251,7 +254,7 @@ pub async fn measure(cluster: &LocalCluster, office: &Office, seconds: u32) -> M
         activity,
         cpus,
         minutes,
-        log: office.take_log(),
+        log,
         setup_errors,
     }
 }

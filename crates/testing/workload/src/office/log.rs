@@ -38,6 +38,14 @@ impl Log {
         *count == 1
     }
 
+    /// Adds the errors and the violations of a later log, without its calls.
+    pub fn add_errors_of(&mut self, later: Self) {
+        self.violations.extend(later.violations);
+        for (kind, count) in later.errors {
+            *self.errors.entry(kind).or_default() += count;
+        }
+    }
+
     /// Returns the number of failures by action and reason, and that of the violations.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         let mut errors = self.errors.clone();
