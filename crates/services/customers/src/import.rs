@@ -147,10 +147,13 @@ impl Customers {
     /// Returns true if an import needs email addresses on an account. It can precede the mailbox, so
     /// the channels `email` and `email-*` count too.
     pub fn imports_email_addresses(&self, account: &str) -> bool {
+        let form = self.address_form(account);
+        if form != AddressForm::CompanyId {
+            return form == AddressForm::Email;
+        }
         let routing = self.context.cluster.routing_config();
         let config = routing.as_deref().and_then(|routing| kit::account_config(routing, account));
         config.is_some_and(|config| config.channel.as_str().split('-').next() == Some("email"))
-            || self.address_form(account) == AddressForm::Email
     }
 
     /// Like [`Self::parse_identity`], for an account whose mailbox may not be connected yet.
