@@ -143,6 +143,8 @@ impl Customers {
         response: &mut v1::ExportCustomerResponse,
     ) -> Result<(), Refusal> {
         let (first, mut token) = match request.page_token.as_str() {
+            // A request that is named by its ticket has no identity.
+            "" if identities.is_empty() => return Ok(()),
             "" => ("0", ""),
             token => token.split_once(':').unwrap_or_default(),
         };
