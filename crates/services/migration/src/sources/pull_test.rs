@@ -266,12 +266,12 @@ async fn number_that_was_erased_in_another_spelling_is_not_imported() {
     let owners = Arc::new(Owners::default());
     let info = ChannelInfo { adapter: "whatsapp".to_owned(), ..ChannelInfo::default() };
     let node = node(&owners);
-    node.lower.add_account("app-us", info);
+    node.lower.add_account("mail-de", info);
     let mut writes = kit::Transaction::default();
     let id =
-        ports::requests::shared_records::customer_records::identity_id("app-us", "+15550100001");
+        ports::requests::shared_records::customer_records::identity_id("mail-de", "+15550100001");
     writes.put(&kit::recovery::erasures::Tombstone { erased_wall_ms: 1, id });
-    let cell = node.context.cluster.account_cells("app-us").unwrap()[0];
+    let cell = node.context.cluster.account_cells("mail-de").unwrap()[0];
     node.context.store.commit(cell, writes).await.unwrap().unwrap();
 
     let id = call(&node, start_request(&fake, TOKEN)).await.unwrap().import.unwrap().import_id;
@@ -301,7 +301,8 @@ async fn customers_of_messengers_get_the_addresses_that_the_adapters_report() {
     let fake = Fake::start(move |call| with_conversations(call, &conversations, &json!([]))).await;
     let owners = Arc::new(Owners::default());
     let node = node(&owners);
-    for (account, adapter) in [("web-us", "whatsapp"), ("web-de", "twilio"), ("app-us", "telegram")]
+    for (account, adapter) in
+        [("web-us", "whatsapp"), ("web-de", "twilio"), ("mail-de", "telegram")]
     {
         let info = ChannelInfo { adapter: adapter.to_owned(), ..ChannelInfo::default() };
         node.lower.add_account(account, info);
@@ -313,7 +314,7 @@ async fn customers_of_messengers_get_the_addresses_that_the_adapters_report() {
     let customers = threads.iter().map(|thread| &thread.customer);
     let found = Vec::from_iter(customers.map(|own| format!("{} {}", own.account, own.address)));
     let whatsapp = "web-us 4915112345678";
-    let others = ["web-de +4915112345678", "app-us 77001", "mail-us ann@example.com"];
+    let others = ["web-de +4915112345678", "mail-de 77001", "mail-us ann@example.com"];
     assert_eq!(found, [[whatsapp; 3], others].concat());
     let items = owners.items.lock();
     let profiles = items.iter().filter_map(|item| match item {
