@@ -326,7 +326,7 @@ impl Tickets {
     }
 
     /// Returns the cell whose leader changes a ticket.
-    fn cell_of(&self, id: &str) -> Option<u32> {
+    pub fn cell_of(&self, id: &str) -> Option<u32> {
         self.locate(id).ok().map(|(cell, _)| cell)
     }
 
