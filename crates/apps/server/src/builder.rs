@@ -72,7 +72,7 @@ use types::ids::{NodeId, SiteId};
 use crate::drain;
 use crate::keys::ConnectedKeys;
 use crate::local_cluster::LocalCluster;
-use crate::services::Services;
+use crate::services::{EngineViews, Services};
 use crate::split::SplitMonitor;
 use crate::start::{BoundListeners, NodeStorage, RunningNode};
 
@@ -292,7 +292,7 @@ fn services(
     let connections = client_connections(0, env.usage.memory_max_bytes());
     let streams = StreamRegistry::new(client_streams(connections));
     let spool = spool(build, &forwarder, &cells);
-    let scoped_client = ScopedClient::start(Arc::new(spool.clone()), &cells);
+    let scoped_client = ScopedClient::start(Arc::new(spool.clone()), &control.group, &cells);
     let drills = DrillRegistry::default();
     let node_admin = node_admin(build, addresses, &forwarder, &drills, &spool);
     let registry = streams.clone();
@@ -559,6 +559,22 @@ struct ClientServices {
     dispatchers: [Arc<dyn kit::Dispatcher>; 2],
 }
 
+fn stats_source(
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    services: &NodeServices,
+) -> Arc<NodeRealtimeStats> {
+    Arc::new(NodeRealtimeStats::new(
+        services.cells.clone(),
+        control.state.clone(),
+        control.routing_config.clone(),
+        services.forwarder.clone(),
+        storage.identity.site.clone(),
+        control.quorum_probe(&services.cells),
+        services.control_sync.clone(),
+    ))
+}
+
 async fn serve_clients(
     config: &Config,
     env: &Env,
@@ -568,18 +584,8 @@ async fn serve_clients(
     services: &NodeServices,
     features: &Services,
 ) -> ClientServices {
-    let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
     services.scoped_client.register_metrics(&features.metrics);
-    let quorum_probe = control.quorum_probe(&cells);
-    let stats_source = Arc::new(NodeRealtimeStats::new(
-        cells,
-        control.state.clone(),
-        control.routing_config.clone(),
-        forwarder,
-        storage.identity.site.clone(),
-        quorum_probe,
-        services.control_sync.clone(),
-    ));
+    let stats_source = stats_source(storage, control, services);
     let state = control.state.clone();
     let cluster =
         Arc::new(ClusterView::new(storage.identity.clone(), state, services.forwarder.clone()));
@@ -741,13 +747,17 @@ pub(crate) async fn build_node(
     let advertised = listeners.advertised;
     let peer =
         serve_peers(env, listeners.peer, &advertised, &control, &inner, keys.clone(), &cluster);
+    let engine = EngineViews {
+        routing_config: control.routing_config.clone(),
+        stats: stats_source(&storage, &control, &inner),
+    };
     let features = crate::services::start(
         &context,
         keys.clone(),
         control.replicas(&inner.cells),
         control.local_storage(env, &storage, &inner.cells, &inner.spool),
         console_node(build),
-        control.routing_config.clone(),
+        engine,
         &deps,
     )
     .await?;

@@ -23,6 +23,7 @@ mod repair;
 mod replica_report;
 pub mod shard_map;
 pub mod voters;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -461,8 +462,14 @@ impl CellHost {
             let host = Self { shared: Opaque::new(host.upgrade()?) };
             host.serving_replica(id).map(|cell| cell.handle.clone())
         };
+        let host = Arc::downgrade(&*self.shared);
+        let reaches_quorum = move |id: CellId, within| {
+            let host = host.upgrade().map(|shared| Self { shared: Opaque::new(shared) });
+            host.is_some_and(|host| host.reaches_quorum(id, within))
+        };
         cell::handlers::LeaderHandler::new(id, cell)
             .with_local_replicas(Arc::new(local_replica))
+            .with_quorum_contact(Arc::new(reaches_quorum))
             .with_anonymous_limits(limits)
             .with_control_records(Arc::new(move || control.records()))
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))

@@ -51,7 +51,7 @@ use proto_api::v1::{NodeView, RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
     CellReplicasResponse, ForwardCall, NodeStatusResponse, ReplicaHashesResponse,
     SkipMarkerRequest, SkipMarkerResponse, SpoolRecord, SpoolResponse, VerifyReplicaRequest,
-    WatchDrillResponse,
+    VotesResponse, WatchDrillResponse,
 };
 use raft::{GroupHandle, PeerPath, RollbackGuard};
 use storage::{Wal, WalHealth};
@@ -151,6 +151,10 @@ impl NodeStatusSource for NodeStatus {
             identity_conflicts: identity_conflicts::to_wire(&self.guard),
             log_failed: matches!(*self.wal.health().borrow(), WalHealth::Failed { .. }),
         }
+    }
+
+    async fn votes(&self) -> VotesResponse {
+        self.cells.report_votes(&self.group).await
     }
 
     async fn cell_replicas(&self) -> Option<CellReplicasResponse> {

@@ -18,8 +18,8 @@ tokio::task_local! {
 /// Brings this node's replica of the control group up to date.
 #[dyn_async::dyn_async]
 pub trait ControlBarrier: Send + Sync + 'static {
-    /// Waits until the replica has every record write that was acknowledged before this call.
-    /// Returns false if it lags too much.
+    /// Waits until the replica has every record write that was acknowledged before the barrier of
+    /// the current [`crate::Scope`]. Returns false if it lags too much.
     ///
     /// # Errors
     /// Fails if no leader confirms its term within `leader_wait`.

@@ -43,8 +43,8 @@ pub use group::{
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};
 pub use queue_tickets::QueueTickets;
-pub use record_store::{RecordReplica, RecordStore, read_records};
-pub use scope::{LeaderReads, ReadMode, Scope, catch_up};
+pub use record_store::{RecordReplica, RecordStore, look_up_records, read_records};
+pub use scope::{Barrier, LeaderReads, ReadMode, Scope, catch_up};
 pub use security::{
     AuditEvent, AuditLog, Authenticator, Caller, Consents, ConversationPrivacy, FileDescriptions,
 };

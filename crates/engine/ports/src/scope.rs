@@ -1,8 +1,10 @@
 //! The scope of a request or a background job: how it reads, and what it has seen.
 //!
 //! A scope belongs to a future, so the handlers that it calls need no argument for it. It does not
-//! extend to spawned tasks. Without a scope, every read takes a quorum. `reads.rs` in `cells` applies
+//! extend to spawned tasks. Without a scope, every read goes to the leader. `reads.rs` in `cells` applies
 //! the rules, and `docs/concepts/consistency.md` states what they guarantee.
+
+mod barrier;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +13,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto_api::session::Positions;
 use tokio::sync::{Notify, OnceCell, watch};
+use tokio::time::Instant;
+
+pub use self::barrier::Barrier;
+use self::barrier::Currency;
 
 /// How long a read waits for a replica that lags. A follower normally learns of a commit together
 /// with the reply to it. Asking the leader instead takes two round trips.
@@ -23,15 +29,12 @@ tokio::task_local! {
 /// Where the reads of a [`Scope`] go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadMode {
-    /// Each read goes to the group's leader, which confirms its term with a quorum.
-    Quorum,
-    /// Reads use this node's replicas, and nothing is written. A replica must be fresh and have
-    /// reached the session's position. Otherwise, or without a session, one barrier comes first.
-    Replica,
-    /// Reads use this node's replicas after one barrier for each group. Each write is sent to its
-    /// leader, and the reads that follow it take new barriers.
+    /// Reads use this node's replicas after the scope's [`Barrier`]. Each write is sent to its leader.
     Barrier,
-    /// This node leads a cell, and reads it without a barrier. Other groups are read with a quorum.
+    /// Reads use this node's replicas, and nothing is written. A replica must be fresh and have
+    /// reached the session's position. Otherwise, or without a session, it passes the barrier first.
+    Replica,
+    /// This node leads a cell, and reads it without a barrier. The other groups need one.
     Leader {
         /// The cell.
         cell: u32,
@@ -47,7 +50,7 @@ pub struct LeaderReads {
     pub count: u64,
     /// How many of them a later commit or barrier in the same term has shown to be current.
     pub confirmed: u64,
-    /// True once further reads take a quorum.
+    /// True once further reads take a barrier.
     pub has_ended: bool,
     /// True if a write was refused because the term had ended.
     pub is_deposed: bool,
@@ -61,34 +64,44 @@ pub struct Scope {
     session: Option<Positions>,
     /// What this scope and those around it have written and read.
     seen: Arc<Mutex<Positions>>,
-    /// Whether the local replica of each group serves this scope.
+    /// What spares this scope and those around it a barrier.
+    currency: Arc<Mutex<Currency>>,
+    /// Whether the local replica of each group serves this scope, if it has [`ReadMode::Replica`].
     sources: Arc<Mutex<BTreeMap<u32, Arc<OnceCell<bool>>>>>,
     leader_reads: Mutex<LeaderReads>,
     wants_to_write: Notify,
 }
 
 impl Scope {
-    /// Creates the scope of a request. `cause` labels its reads and writes in the metrics.
+    /// Creates the scope of a request. `cause` labels its reads and writes in the metrics. If the
+    /// request was admitted in a scope, it keeps that scope's barrier.
     pub fn request(cause: &'static str, session: Option<Positions>) -> Arc<Self> {
-        Arc::new(Self::new(cause, ReadMode::Quorum, session, Arc::default()))
+        let outer = Self::current().unwrap_or_else(|| Self::background(cause));
+        Arc::new(Self { cause, session, ..outer.inner(ReadMode::Barrier) })
     }
 
     /// Creates the scope of work for which no client waits.
     pub fn background(cause: &'static str) -> Arc<Self> {
-        Self::request(cause, Some(Positions::default()))
+        Arc::new(Self {
+            cause,
+            mode: ReadMode::Barrier,
+            session: Some(Positions::default()),
+            seen: Arc::default(),
+            currency: Arc::default(),
+            sources: Arc::default(),
+            leader_reads: Mutex::default(),
+            wants_to_write: Notify::new(),
+        })
     }
 
-    fn new(
-        cause: &'static str,
-        mode: ReadMode,
-        session: Option<Positions>,
-        seen: Arc<Mutex<Positions>>,
-    ) -> Self {
+    /// Returns a scope within this one.
+    fn inner(&self, mode: ReadMode) -> Self {
         Self {
-            cause,
+            cause: self.cause,
             mode,
-            session,
-            seen,
+            session: self.session.clone(),
+            seen: self.seen.clone(),
+            currency: self.currency.clone(),
             sources: Arc::default(),
             leader_reads: Mutex::default(),
             wants_to_write: Notify::new(),
@@ -107,20 +120,23 @@ impl Scope {
 
     /// Returns a scope within this one, for a node that leads `cell` in `term`.
     pub fn as_leader(&self, cause: &'static str, cell: u32, term: u64) -> Arc<Self> {
-        let mode = ReadMode::Leader { cell, term };
-        Arc::new(Self::new(cause, mode, self.session.clone(), self.seen.clone()))
+        Arc::new(Self { cause, ..self.inner(ReadMode::Leader { cell, term }) })
     }
 
-    /// Returns a scope within this one, with [`ReadMode::Barrier`].
-    pub fn with_barriers(&self) -> Arc<Self> {
-        Arc::new(Self::new(self.cause, ReadMode::Barrier, None, self.seen.clone()))
+    /// Runs one of several concurrent parts of this scope's work, with [`ReadMode::Barrier`]. The
+    /// writes of the other parts do not end its barrier.
+    pub async fn run_independently<F: Future>(&self, part: F) -> F::Output {
+        let currency = Arc::new(Mutex::new(self.currency.lock().clone()));
+        let scope = Arc::new(Self { session: None, currency, ..self.inner(ReadMode::Barrier) });
+        let output = scope.run(part).await;
+        self.forget_barrier();
+        output
     }
 
     /// Runs `work` within this scope, with [`ReadMode::Replica`]. If it tries to write, it is
     /// dropped before anything is sent, and the result is `None`.
     pub async fn read_replicas<F: Future>(&self, work: F) -> Option<F::Output> {
-        let mut scope =
-            Self::new(self.cause, ReadMode::Replica, self.session.clone(), self.seen.clone());
+        let mut scope = self.inner(ReadMode::Replica);
         // A part of a request needs no barriers beyond those of the request.
         if self.mode == ReadMode::Replica {
             scope.sources = self.sources.clone();
@@ -130,7 +146,7 @@ impl Scope {
 
     /// Like [`Self::read_replicas`], but ignores the session, so that the reads are linearizable.
     pub async fn read_after_barriers<F: Future>(&self, work: F) -> Option<F::Output> {
-        let scope = Self::new(self.cause, ReadMode::Replica, None, self.seen.clone());
+        let scope = Self { session: None, ..self.inner(ReadMode::Replica) };
         scope.run_until_write(work).await
     }
 
@@ -141,7 +157,7 @@ impl Scope {
         if let Some(earlier) = &self.session {
             session.merge(earlier);
         }
-        let scope = Self::new(self.cause, ReadMode::Replica, Some(session), self.seen.clone());
+        let scope = Self { session: Some(session), ..self.inner(ReadMode::Replica) };
         scope.run_until_write(work).await
     }
 
@@ -200,9 +216,26 @@ impl Scope {
         self.sources.lock().entry(group).or_default().clone()
     }
 
-    /// Forgets every [`Self::source`], so that the next read of each group takes a barrier.
-    pub fn forget_sources(&self) {
-        self.sources.lock().clear();
+    /// Returns the barrier that a read of `group` must pass, and calls `begin` if it needs a new one.
+    /// Returns `None` if the replica only has to reach what the scope has seen.
+    pub fn barrier_for(&self, group: u32, begin: impl FnOnce() -> Barrier) -> Option<Arc<Barrier>> {
+        self.currency.lock().barrier_for(group, begin)
+    }
+
+    /// Notes that the scope has read a record with this revision.
+    pub fn note_record(&self, group: u32, revision: u64) {
+        self.currency.lock().note_record(group, revision);
+    }
+
+    /// Notes that a write has reached a group's log, which is as good as a barrier of that group. A
+    /// read of any other group must include what was acknowledged meanwhile, and so takes a new one.
+    pub fn note_entry(&self, group: u32) {
+        *self.currency.lock() = Currency::Group { group, since: Instant::now() };
+    }
+
+    /// Makes the next read take a new barrier.
+    pub fn forget_barrier(&self) {
+        *self.currency.lock() = Currency::Unknown;
     }
 
     /// Inspects or changes what the scope knows about its reads as a leader.

@@ -7,6 +7,8 @@
 //! Networking is in `transport`, storage is in `log` and `replica`, and snapshots and stall
 //! recovery are in `maintenance`.
 
+pub(crate) mod votes;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

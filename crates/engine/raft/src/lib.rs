@@ -33,6 +33,7 @@ mod types;
 
 pub use election::profile::Profile;
 pub use error::{MembershipError, StartError};
+pub use group::votes::confirmed_read_index;
 pub use group::{
     COMMAND_BYTES_MAX, GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup,
     SkipMarker,

@@ -158,6 +158,8 @@ methods! { "Records";
 methods! { "Node";
     /// Reads the receiver's own status.
     NodeStatus(NodeStatusRequest) -> NodeStatusResponse, read_only: true;
+    /// Reads the receiver's vote in each group.
+    Votes(VotesRequest) -> VotesResponse, read_only: true;
     /// Reads what the receiver holds of each cell, and the room on its disk.
     CellReplicas(CellReplicasRequest) -> CellReplicasResponse, read_only: true;
     /// Reads the cell's real-time statistics from the receiver's replica.

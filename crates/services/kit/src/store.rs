@@ -140,7 +140,7 @@ impl Store {
         let replica = self.replica(cell).filter(|_| cell != CONTROL_GROUP);
         let term = replica.and_then(|replica| replica.leader_term());
         // Within another leader's scope, a write must pass that scope's checks.
-        let Some(term) = term.filter(|_| outer.mode() == ReadMode::Quorum) else {
+        let Some(term) = term.filter(|_| outer.mode() == ReadMode::Barrier) else {
             return outer.run(work).await;
         };
         let scope = outer.as_leader(cause, cell, term);
@@ -160,7 +160,7 @@ impl Store {
     }
 
     /// Checks that the reads within [`Self::as_leader`] were current, which is free directly after a
-    /// commit. Later reads take a quorum, and later writes commit in any term.
+    /// commit. Later reads take a barrier, and later writes commit in any term.
     ///
     /// # Errors
     /// Returns a refusal with a retry hint if this node no longer leads.
@@ -188,7 +188,7 @@ impl Store {
         }
     }
 
-    /// Runs linearizable reads with one barrier for each group, instead of a quorum for each read.
+    /// Runs reads that must be linearizable, even in a read-only RPC whose client has a session token.
     ///
     /// # Errors
     /// Returns the refusal of `reads`, or `INTERNAL` if it tries to write.
@@ -203,8 +203,8 @@ impl Store {
         result.unwrap_or_else(|| Err(internal("a read has tried to write")))
     }
 
-    /// Like [`Self::read_after_barriers`], for a job that also writes. Each read sees all that was
-    /// acknowledged before `work` began, or before its latest write returned.
+    /// Runs one of several concurrent parts of a job that reads and writes. Each read sees all that
+    /// was acknowledged before the job began, or before the part's latest write returned.
     ///
     /// # Errors
     /// Returns the refusal of `work`, or that of [`Self::end_leader_reads`].
@@ -217,7 +217,7 @@ impl Store {
         };
         self.before_write().await;
         self.end_leader_reads().await?;
-        scope.with_barriers().run(work).await
+        scope.run_independently(work).await
     }
 
     /// Runs lookups in a snapshot of a cell, on a thread that may wait for the disk.

@@ -7,6 +7,7 @@
 //!
 //! - A replica serves a session only if it has reached the session's position, and if both it and the
 //!   replica of the control group are fresh. The latter bounds the delay of a revocation.
+//! - Any other read of a replica follows the scope's barrier, or a write of the scope to that group.
 //! - Nothing is written in a scope with [`ReadMode::Replica`].
 //! - What a leader decides without a barrier commits only in the term in which it read.
 //! - A caller's write reaches the control group only after a barrier and their [`Reauthorization`].
@@ -22,24 +23,23 @@ use platform::telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Regist
 use ports::requests::errors::{RefusalExt as _, control_behind, refusal};
 use ports::requests::limits;
 use ports::{
-    CallResult, ControlBarrier, LeaderClient, OpenedStream, ReadMode, Reauthorization, Scope,
-    catch_up,
+    Barrier, CallResult, ControlBarrier, Group as _, LeaderClient, OpenedStream, ReadMode,
+    Reauthorization, Scope, catch_up,
 };
 use proto_api::rpc::{Rpc as _, decode_response};
 use proto_api::v1::{
-    AgentServiceSendIndicatorRequest, ErrorReason, GetConversationRequest, HeartbeatRequest,
-    ListConversationsRequest, Refusal, SearchArchiveRequest, SendIndicatorRequest,
-    SupervisorServiceGetTranscriptRequest,
+    AgentServiceSendIndicatorRequest, ErrorReason, HeartbeatRequest, Refusal, SendIndicatorRequest,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use proto_internal::store::v1::CommitTxnRequest;
+use raft::{GroupHandle, RunningGroup};
 use records::{Query, Records};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use types::ids::CellId;
 
 use crate::cells::{CellHost, LocalCell};
-use crate::control_state::{CONTROL_GROUP, ControlStateWatch};
+use crate::control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
 
 /// For how long a replica is fresh, from the start of a barrier that it has applied.
 pub const FRESH_FOR: Duration = Duration::from_secs(30);
@@ -49,14 +49,7 @@ const REFRESH_AFTER: Duration = Duration::from_secs(10);
 const REFRESH_WAIT: Duration = Duration::from_secs(2);
 /// The pause while no cell works, which is short because the node is not ready meanwhile.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(100);
-/// The engine's reads that need only replicated state.
-const REPLICA_METHODS: [&str; 4] = [
-    GetConversationRequest::PATH,
-    ListConversationsRequest::PATH,
-    SearchArchiveRequest::PATH,
-    SupervisorServiceGetTranscriptRequest::PATH,
-];
-/// The engine's writes that change only the leader's memory.
+/// The engine's calls that change only the leader's memory.
 const UNLOGGED_METHODS: [&str; 3] =
     [HeartbeatRequest::PATH, AgentServiceSendIndicatorRequest::PATH, SendIndicatorRequest::PATH];
 /// The cause of the calls that have no scope.
@@ -66,7 +59,7 @@ const READS: MetricDesc = MetricDesc {
     name: "antiphon_reads_total",
     kind: MetricKind::Counter,
     help: "Reads of a Raft group by this node's requests and background work. The cause is an RPC, a \
-           worker or a timer. The source is replica, or quorum if the read went to the leader.",
+           worker or a timer. The source is replica, or quorum for a barrier or a read at the leader.",
     labels: &["cause", "source"],
 };
 const WRITES: MetricDesc = MetricDesc {
@@ -82,7 +75,7 @@ pub const METRICS: &[MetricDesc] = &[READS, WRITES];
 
 /// A local replica whose state can be trusted.
 pub(crate) enum Replica {
-    Control(ControlStateWatch),
+    Control(ControlStateWatch, GroupHandle<ControlMachine>),
     Cell(Arc<LocalCell>),
 }
 
@@ -90,7 +83,7 @@ impl Replica {
     /// Returns the records, and notes their position in the current scope.
     pub(crate) fn read(&self) -> Records {
         let (group, records) = match self {
-            Self::Control(state) => (CONTROL_GROUP, state.records()),
+            Self::Control(state, _) => (CONTROL_GROUP, state.records()),
             Self::Cell(cell) => (cell.id.0, cell.view.records()),
         };
         Scope::observe(group, self.position());
@@ -99,20 +92,53 @@ impl Replica {
 
     fn position(&self) -> u64 {
         match self {
-            Self::Control(state) => state.records().revision(),
+            Self::Control(state, _) => state.records().revision(),
             Self::Cell(cell) => cell.view.with(|_, applied| applied.0),
         }
     }
 
     fn positions(&self) -> watch::Receiver<u64> {
         match self {
-            Self::Control(state) => state.record_revisions(),
+            Self::Control(state, _) => state.record_revisions(),
             Self::Cell(cell) => cell.view.applied(),
         }
     }
 
+    fn group(&self) -> &RunningGroup {
+        match self {
+            Self::Control(_, group) => group,
+            Self::Cell(cell) => &cell.group,
+        }
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.group().leadership().borrow().is_self
+    }
+
     async fn reaches(&self, position: u64) -> bool {
-        self.position() >= position || catch_up(self.positions(), position).await
+        self.position() >= position || self.catches_up(self.positions(), position).await
+    }
+
+    /// Waits briefly for `progress`, unless the replica is seconds behind.
+    async fn catches_up(&self, progress: watch::Receiver<u64>, wanted: u64) -> bool {
+        !self.group().is_behind() && catch_up(progress, wanted).await
+    }
+
+    /// Applies a barrier's read index. Returns false if there is none, or if the replica lags.
+    async fn applies(&self, barrier: &Barrier, group: u32) -> bool {
+        // The barrier may be waiting for the answer of a leader that has died.
+        let mut leadership = self.group().leadership();
+        leadership.mark_unchanged();
+        let read_index = tokio::select! {
+            biased;
+            read_index = barrier.read_index(group) => read_index,
+            () = platform::changed(&mut leadership) => None,
+        };
+
+        match read_index {
+            Some(index) => self.catches_up(self.group().applied(), index).await,
+            None => false,
+        }
     }
 
     fn leads_in(&self, term: u64) -> bool {
@@ -120,9 +146,9 @@ impl Replica {
     }
 }
 
-/// A barrier that has passed. If this node had a replica of the group, that has applied it.
+/// A background barrier that has passed. If this node had a replica of the group, that has applied it.
 #[derive(Clone, Copy)]
-struct Barrier {
+struct Refresh {
     started: Instant,
     position: u64,
 }
@@ -131,20 +157,26 @@ struct Barrier {
 pub struct ScopedClient {
     leaders: Arc<dyn LeaderClient>,
     control: ControlStateWatch,
+    control_group: GroupHandle<ControlMachine>,
     cells: CellHost,
     /// The latest background barrier of each group.
-    barriers: Mutex<BTreeMap<u32, Barrier>>,
+    barriers: Mutex<BTreeMap<u32, Refresh>>,
     reads: IntCounterVec,
     writes: IntCounterVec,
 }
 
 impl ScopedClient {
     /// Creates a client, and keeps its replicas fresh until the node stops. They start stale.
-    pub fn start(leaders: Arc<dyn LeaderClient>, cells: &CellHost) -> Arc<Self> {
+    pub fn start(
+        leaders: Arc<dyn LeaderClient>,
+        control_group: &GroupHandle<ControlMachine>,
+        cells: &CellHost,
+    ) -> Arc<Self> {
         let deps = &cells.shared.deps;
         let client = Arc::new(Self {
             leaders,
             control: deps.control.clone(),
+            control_group: control_group.clone(),
             cells: cells.clone(),
             barriers: Mutex::default(),
             reads: READS.counter_vec(),
@@ -202,20 +234,16 @@ impl ScopedClient {
     /// lags.
     async fn refresh(&self, group: u32) -> Option<()> {
         let started = Instant::now();
-        let position = self.confirmed_position("freshness", group).await.ok()?;
+        let scope = Scope::background("freshness");
+        scope.run(self.barrier_at_leader(group, 0)).await.ok()?;
+
+        let position = scope.seen_of(group);
         if !self.is_remote(group) {
             let mut positions = self.replica(group)?.positions();
             positions.wait_for(|reached| *reached >= position).await.ok()?;
         }
-        self.barriers.lock().insert(group, Barrier { started, position });
+        self.barriers.lock().insert(group, Refresh { started, position });
         Some(())
-    }
-
-    /// Takes a barrier, and returns a position that includes every acknowledged write.
-    async fn confirmed_position(&self, cause: &'static str, group: u32) -> Result<u64, Refusal> {
-        let scope = Scope::background(cause);
-        scope.run(self.barrier(group, 0)).await?;
-        Ok(scope.seen_of(group))
     }
 
     fn has_passed_within(&self, group: u32, age: Duration) -> bool {
@@ -234,7 +262,7 @@ impl ScopedClient {
 
     fn replica(&self, group: u32) -> Option<Replica> {
         if group == CONTROL_GROUP {
-            return Some(Replica::Control(self.control.clone()));
+            return Some(Replica::Control(self.control.clone(), self.control_group.clone()));
         }
         let cell = self.cells.serving_replica(CellId(group))?;
         let is_sound = !cell.group.needs_repair() && cell.group.halted().borrow().is_none();
@@ -243,7 +271,7 @@ impl ScopedClient {
 
     /// Has a quorum confirm the group's leader, in `term` unless that is 0. The current scope has then
     /// seen every acknowledged write.
-    async fn barrier(&self, group: u32, term: u64) -> Result<(), Refusal> {
+    async fn barrier_at_leader(&self, group: u32, term: u64) -> Result<(), Refusal> {
         let request = codec::records::query_to_wire(Query::Revision, None);
         self.ask_leader(ForwardCall { group, term, ..ForwardCall::new(&request) }).await.map(drop)
     }
@@ -264,44 +292,39 @@ impl ScopedClient {
     /// # Errors
     /// Fails if the scope needs a barrier, and the group's leader does not confirm one.
     pub(crate) async fn readable(&self, group: u32) -> Result<Option<Replica>, Refusal> {
-        let scope = Scope::current().filter(|scope| scope.mode() != ReadMode::Quorum);
-        let Some((scope, replica)) = scope.and_then(|scope| Some((scope, self.replica(group)?)))
-        else {
+        let Some((scope, replica)) = Scope::current().zip(self.replica(group)) else {
             return Ok(None);
         };
-        let is_readable = match scope.mode() {
-            ReadMode::Leader { cell, term } => {
-                cell == group && replica.leads_in(term) && begin_leader_read(&scope)
+        let is_current = match scope.mode() {
+            ReadMode::Leader { cell, term }
+                if cell == group && replica.leads_in(term) && begin_leader_read(&scope) =>
+            {
+                true
             }
-            // Concurrent writes keep raising the position, which a follower reaches just after them.
-            ReadMode::Barrier => {
-                self.is_source(&scope, group, &replica).await?
-                    && replica.reaches(scope.seen_of(group)).await
+            ReadMode::Replica => {
+                let source = scope.source(group);
+                *source.get_or_try_init(|| self.serves_session(&scope, group, &replica)).await?
             }
-            ReadMode::Quorum | ReadMode::Replica => {
-                self.is_source(&scope, group, &replica).await?
-                    && replica.position() >= scope.seen_of(group)
+            ReadMode::Barrier | ReadMode::Leader { .. } => {
+                self.pass_barrier(&scope, group, &replica).await?
             }
         };
-        if is_readable {
-            self.count_read("replica");
+
+        // The scope's writes keep raising the position, which a follower reaches just after them.
+        if !is_current || !replica.reaches(scope.seen_of(group)).await {
+            return Ok(None);
         }
-        Ok(is_readable.then_some(replica))
+        self.count_read("replica");
+        Ok(Some(replica))
     }
 
-    /// Returns the scope's cached result of [`Self::prepare`].
-    async fn is_source(
+    /// Makes a replica recent enough for a scope's session. Returns false if it lags too much.
+    async fn serves_session(
         &self,
         scope: &Scope,
         group: u32,
         replica: &Replica,
     ) -> Result<bool, Refusal> {
-        let source = scope.source(group);
-        source.get_or_try_init(|| self.prepare(scope, group, replica)).await.copied()
-    }
-
-    /// Makes a replica recent enough for a scope. Returns false if it lags too much.
-    async fn prepare(&self, scope: &Scope, group: u32, replica: &Replica) -> Result<bool, Refusal> {
         if let Some(session) = scope.session()
             && self.has_barrier_within(CONTROL_GROUP, FRESH_FOR)
             && self.has_barrier_within(group, FRESH_FOR)
@@ -309,8 +332,36 @@ impl ScopedClient {
         {
             return Ok(true);
         }
-        self.barrier(group, 0).await?;
-        Ok(replica.reaches(scope.seen_of(group)).await)
+        self.pass_barrier(scope, group, replica).await
+    }
+
+    /// Makes the scope see every write to a group that was acknowledged before the scope's barrier.
+    /// Returns false if the replica lags too much to reach that.
+    async fn pass_barrier(
+        &self,
+        scope: &Scope,
+        group: u32,
+        replica: &Replica,
+    ) -> Result<bool, Refusal> {
+        let begin = || {
+            self.count_read("quorum");
+            self.cells.begin_barrier(&self.control_group)
+        };
+        let Some(barrier) = scope.barrier_for(group, begin) else {
+            return Ok(true);
+        };
+
+        let passing = async {
+            if replica.applies(&barrier, group).await {
+                Scope::observe(group, replica.position());
+                return Ok(true);
+            }
+            // Forwarding waits for a new leader, and knows why there is none.
+            self.barrier_at_leader(group, 0).await?;
+            Ok::<_, Refusal>(replica.reaches(scope.seen_of(group)).await)
+        };
+        let passed = barrier.passed(group);
+        passed.get_or_try_init(|| passing).await.copied()
     }
 
     /// See [`ports::RecordStore::confirm_reads`].
@@ -320,7 +371,7 @@ impl ScopedClient {
         {
             let (count, confirmed) = scope.leader_reads(|reads| (reads.count, reads.confirmed));
             if confirmed < count {
-                self.barrier(cell, term).await?;
+                self.barrier_at_leader(cell, term).await?;
                 scope.leader_reads(|reads| reads.confirmed = count.max(reads.confirmed));
             }
         }
@@ -328,7 +379,12 @@ impl ScopedClient {
     }
 
     async fn read(&self, call: ForwardCall) -> CallResult {
-        let needs_no_leader = call.is_for_service() || REPLICA_METHODS.contains(&&*call.method);
+        let needs_no_leader = if call.is_for_service() {
+            // A service's read may turn out to write, which takes fewer round trips at the leader.
+            Scope::current().is_some_and(|scope| scope.mode() != ReadMode::Barrier)
+        } else {
+            !UNLOGGED_METHODS.contains(&&*call.method)
+        };
         if needs_no_leader && self.readable(call.group).await?.is_some() {
             match self.leaders.call(ForwardCall { is_replica_read: true, ..call.clone() }).await {
                 Err(refused) if refused.reason() == ErrorReason::NotLeader => {}
@@ -346,24 +402,29 @@ impl ScopedClient {
         let Some(scope) = Scope::current() else {
             return self.send_write(UNSCOPED, call).await;
         };
-        match scope.mode() {
-            ReadMode::Quorum => {}
+        let (group, is_for_service) = (call.group, call.is_for_service());
+        let is_unlogged = UNLOGGED_METHODS.contains(&&*call.method);
+
+        let result = match scope.mode() {
             ReadMode::Replica => return scope.refuse_write().await,
-            ReadMode::Barrier => {
-                let result = self.send_write(scope.cause(), call).await;
-                scope.forget_sources();
-                return result;
-            }
-            ReadMode::Leader { cell, term } if cell == call.group => {
-                return self.write_as_leader(&scope, term, call).await;
+            ReadMode::Barrier => self.send_write(scope.cause(), call).await,
+            ReadMode::Leader { cell, term } if cell == group => {
+                self.write_as_leader(&scope, term, call).await
             }
             // No term guards another group, so everything that was read must be confirmed first.
             ReadMode::Leader { .. } => {
                 scope.leader_reads(|reads| reads.has_ended = true);
                 self.confirm_reads().await?;
+                self.send_write(scope.cause(), call).await
             }
+        };
+
+        if is_for_service || result.is_err() {
+            scope.forget_barrier();
+        } else if !is_unlogged {
+            scope.note_entry(group);
         }
-        self.send_write(scope.cause(), call).await
+        result
     }
 
     async fn write_as_leader(&self, scope: &Scope, term: u64, mut call: ForwardCall) -> CallResult {
@@ -428,12 +489,15 @@ fn may_be_applied(result: &CallResult, is_transaction: bool) -> bool {
 #[dyn_async::dyn_async]
 impl ControlBarrier for ScopedClient {
     async fn apply_control_barrier(&self, leader_wait: Duration) -> Result<bool, Refusal> {
-        let confirmed = self.confirmed_position("authorization", CONTROL_GROUP);
-        let position = timeout(leader_wait, confirmed).await.map_err(|_| {
+        let scope = Scope::current().unwrap_or_else(|| Scope::background("authorization"));
+        let replica = Replica::Control(self.control.clone(), self.control_group.clone());
+        let passing = scope.run(self.pass_barrier(&scope, CONTROL_GROUP, &replica));
+        timeout(leader_wait, passing).await.map_err(|_| {
             let message = "the control group's leader did not respond; retry the request";
             refusal(ErrorReason::QuorumLost, message).retry(limits::RETRY_QUORUM_MS)
         })??;
 
+        let position = scope.seen_of(CONTROL_GROUP);
         let mut revisions = self.control.record_revisions();
         let reached = async { revisions.wait_for(|reached| *reached >= position).await.is_ok() };
         Ok(timeout(REFRESH_WAIT, reached).await.unwrap_or(false))

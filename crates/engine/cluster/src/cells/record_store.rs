@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cell::actors::ReplicaView;
 use parking_lot::Mutex;
 use ports::requests::errors::{internal, outcome_unknown, records_unreadable};
-use ports::{Group, LeaderClient as _, RecordReplica, RecordStore};
+use ports::{Group, LeaderClient as _, RecordReplica, RecordStore, Scope};
 use proto_api::rpc::decode_response;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
@@ -42,15 +42,40 @@ impl ClusterRecords {
         Self { leaders, control, cells }
     }
 
-    async fn query_replica(&self, records: Records, query: Query) -> Result<QueryResult, Refusal> {
+    /// Returns `None` if the current scope may not read the local replica, or if a follower's disk fails.
+    async fn query_replica(
+        &self,
+        group: u32,
+        query: Query,
+    ) -> Result<Option<QueryResult>, Refusal> {
+        let Some(replica) = self.leaders.readable(group).await? else {
+            return Ok(None);
+        };
+        let records = replica.read();
         if matches!(query, Query::Revision | Query::Changes { .. }) {
-            return Ok(records.query(&query));
+            return Ok(Some(records.query(&query)));
         }
+
         let env = &self.cells.shared.deps.env;
         let reading =
-            ports::read_records(&env.disk_reads, records, move |records| records.query(&query));
+            ports::look_up_records(&env.disk_reads, records, move |records| records.query(&query));
         let result = platform::unless_stalled(&*env.disk, reading).await;
-        result.map_err(records_unreadable)?.map_err(records_unreadable)
+        match result.map_err(records_unreadable).and_then(|read| read.map_err(records_unreadable)) {
+            Err(_) if !replica.is_leader() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    async fn query_leader(
+        &self,
+        group: u32,
+        query: Query,
+        newer_than: Option<u64>,
+    ) -> Result<QueryResult, Refusal> {
+        let request = codec::records::query_to_wire(query, newer_than);
+        let call = ForwardCall { group, ..ForwardCall::new(&request) };
+        let response = decode_response(self.leaders.ask_leader(call).await)?;
+        codec::records::query_result(response).map_err(|error| internal(error.to_string()))
     }
 }
 
@@ -69,15 +94,20 @@ impl RecordStore for ClusterRecords {
         query: Query,
         newer_than: Option<u64>,
     ) -> Result<QueryResult, Refusal> {
-        if newer_than.is_none()
-            && let Some(replica) = self.leaders.readable(group).await?
-        {
-            return self.query_replica(replica.read(), query).await;
+        let local = match newer_than {
+            Some(_) => None,
+            None => self.query_replica(group, query.clone()).await?,
+        };
+        let result = match local {
+            Some(result) => result,
+            None => self.query_leader(group, query, newer_than).await?,
+        };
+
+        let newest = result.records.iter().map(|record| record.revision).max();
+        if let Some((scope, revision)) = Scope::current().zip(newest) {
+            scope.note_record(group, revision);
         }
-        let request = codec::records::query_to_wire(query, newer_than);
-        let call = ForwardCall { group, ..ForwardCall::new(&request) };
-        let response = decode_response(self.leaders.ask_leader(call).await)?;
-        codec::records::query_result(response).map_err(|error| internal(error.to_string()))
+        Ok(result)
     }
 
     async fn commit(&self, group: u32, txn: Txn, may_wait: bool) -> Result<TxnResult, Refusal> {

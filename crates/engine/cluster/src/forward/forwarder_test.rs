@@ -50,6 +50,10 @@ struct StubNode(u64);
 
 #[dyn_async::dyn_async]
 impl NodeStatusSource for StubNode {
+    async fn votes(&self) -> pb::VotesResponse {
+        pb::VotesResponse::default()
+    }
+
     fn verify_replica(
         &self,
         _cell: u32,

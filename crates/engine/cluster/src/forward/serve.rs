@@ -25,8 +25,8 @@ use proto_internal::raft::v1::{
     ForwardResponse, ForwardWindow, JoinRequest, JoinResponse, NodeStatusRequest,
     NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest, ReplicaHashesResponse,
     ReportSplitRequest, ReportSplitResponse, SkipMarkerRequest, SkipMarkerResponse, SpoolRecord,
-    SpoolResponse, StoreKeyRequest, StoreKeyResponse, VerifyReplicaRequest, WatchDrillRequest,
-    WatchDrillResponse, forward_request, forward_response,
+    SpoolResponse, StoreKeyRequest, StoreKeyResponse, VerifyReplicaRequest, VotesRequest,
+    VotesResponse, WatchDrillRequest, WatchDrillResponse, forward_request, forward_response,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -96,6 +96,8 @@ pub trait PeerKeys: Send + Sync + 'static {
 pub trait NodeStatusSource: Send + Sync + 'static {
     /// Returns this node's status.
     fn local_status(&self) -> NodeStatusResponse;
+    /// Returns this node's vote in each group.
+    async fn votes(&self) -> VotesResponse;
     /// Returns what this node holds of each cell, or `None` if its disk does not answer.
     async fn cell_replicas(&self) -> Option<CellReplicasResponse>;
     /// Returns the real-time statistics of a cell's local replica, if there is one.
@@ -134,6 +136,7 @@ static NODE_HANDLERS: LazyLock<Handlers<Arc<dyn NodeStatusSource>>> =
 fn declare(handlers: &mut Handlers<Arc<dyn NodeStatusSource>>) {
     handlers
         .add::<NodeStatusRequest>(|node, _, _| Box::pin(async move { Ok(node.local_status()) }));
+    handlers.add::<VotesRequest>(|node, _, _| Box::pin(async move { Ok(node.votes().await) }));
     handlers.add::<CellReplicasRequest>(|node, _, _| {
         Box::pin(async move {
             let replicas = node.cell_replicas().await;

@@ -6,7 +6,7 @@ use client::api::{ErrorReason, OpenRequest};
 use customers::v1::{EraseCustomerRequest, IdentityKey};
 use kit::{Entity, Transaction};
 use platform::{Env, memory};
-use ports::Group as _;
+use ports::{Group as _, Scope};
 use proto_api::rpc::{Rpc, decode_response, encode};
 use proto_api::session::{SESSION_HEADER, SessionToken};
 use server::Node;
@@ -205,6 +205,33 @@ async fn reading_a_live_chat_in_a_session_shows_its_latest_message() {
     dev.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn follower_counts_who_waits_in_other_cells_without_a_round_trip() {
+    let env = memory::env(932);
+    let (dev, mut session, _) = distant_sites(&env).await;
+    let [sha, fra, _] = dev.nodes() else { panic!("three nodes") };
+    let mut conversation_id = String::new();
+    for account in ["web-cn", "web-de"] {
+        let open = OpenRequest {
+            account: account.to_owned(),
+            customer: "bob".to_owned(),
+            queue: "travel-en".to_owned(),
+            text: "Hello".to_owned(),
+            ..Default::default()
+        };
+        conversation_id = session.call(fra, open).await.unwrap().0.conversation_id;
+        sleep(Duration::from_secs(3)).await;
+    }
+
+    for node in [fra, sha] {
+        let request =
+            client::api::GetConversationRequest { conversation_id: conversation_id.clone() };
+        let (response, waited) = session.call(node, request).await.unwrap();
+        assert_eq!((response.conversation.unwrap().position, waited), (2, Duration::ZERO));
+    }
+    dev.shutdown().await;
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 struct Marker {
     #[prost(string, tag = "1")]
@@ -250,6 +277,45 @@ async fn deposed_leader_neither_writes_nor_answers_with_what_it_read() {
         assert!(store.get::<Marker>(written.unwrap_or(1), "late").await.unwrap().is_none());
     }
     dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_round_trip_makes_every_group_current_at_a_follower() {
+    let env = memory::env(932);
+    let (dev, _, _) = distant_sites(&env).await;
+    let [sha, fra, _] = dev.nodes() else { panic!("three nodes") };
+    let (writer, reader) = (fra.store(), sha.store());
+
+    // Shanghai has not applied Frankfurt's write yet when it is acknowledged.
+    let mut groups = writer.groups();
+    let own_cell = writer.led_groups().into_iter().map(|led| led.0).max().unwrap();
+    groups.sort_by_key(|group| *group == own_cell);
+    for group in &groups {
+        writer.commit(*group, creation("new")).await.unwrap();
+    }
+
+    let started = Instant::now();
+    let reading = async {
+        for group in groups.iter().rev() {
+            assert!(reader.get::<Marker>(*group, "new").await.unwrap().is_some(), "{group}");
+        }
+    };
+    Scope::background("test").run(reading).await;
+    assert!(started.elapsed() < Duration::from_millis(240), "{:?}", started.elapsed());
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_without_a_quorum_passes_no_barrier() {
+    let env = memory::env(933);
+    let (dev, _, _) = distant_sites(&env).await;
+    let [sha, fra, iad] = dev.nodes() else { panic!("three nodes") };
+    let store = sha.store();
+    let cell = store.led_groups().into_iter().map(|led| led.0).max().unwrap();
+    tokio::join!(fra.kill(), iad.kill());
+
+    Scope::background("test").run(store.get::<Marker>(cell, "any")).await.unwrap_err();
+    sha.kill().await;
 }
 
 #[tokio::test(start_paused = true)]

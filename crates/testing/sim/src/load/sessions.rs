@@ -64,8 +64,8 @@ pub fn start(context: &ServiceContext, checker: &Checker) {
                 load.pause().await;
                 let groups = load.store.groups();
                 let group = groups[load.random.below(groups.len() as u64) as usize];
-                let as_leader = join_all(groups.iter().map(|group| load.read_as_leader(*group)));
-                drop(tokio::join!(as_leader, load.read_in_sessions(group)));
+                let current = join_all(groups.iter().map(|group| load.read_current(*group)));
+                drop(tokio::join!(current, load.read_in_sessions(group)));
             }
         };
         tokio::join!(writing, reading);
@@ -112,16 +112,14 @@ impl Load {
         Ok(())
     }
 
-    /// Reads a counter as a request that writes nothing, if this node believes that it leads.
-    async fn read_as_leader(&self, group: u32) -> Result<(), Refusal> {
-        if self.store.replica(group).is_some_and(|replica| replica.is_leader()) {
-            let started_us = self.checker.now_us();
-            let value = self.store.as_leader(CAUSE, group, self.value(group)).await?;
-            let found = self
-                .checker
-                .records(|facts| facts.local_reads.check_current(group, started_us, value));
-            report(&self.checker, group, found);
-        }
+    /// Reads a counter as a request that writes nothing: as the leader if this node believes that it
+    /// leads, and otherwise after a barrier.
+    async fn read_current(&self, group: u32) -> Result<(), Refusal> {
+        let started_us = self.checker.now_us();
+        let value = self.store.as_leader(CAUSE, group, self.value(group)).await?;
+        let found =
+            self.checker.records(|facts| facts.local_reads.check_current(group, started_us, value));
+        report(&self.checker, group, found);
         Ok(())
     }
 

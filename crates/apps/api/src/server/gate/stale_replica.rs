@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ports::Reauthorization;
 use ports::requests::errors::control_behind;
 use ports::requests::limits::UNARY_DEADLINE;
+use ports::{Reauthorization, Scope};
 use proto_api::rpc::{Rpc as _, RpcInfo};
 use proto_api::v1::{
     EndDrillRequest, GetStatusRequest, Principal, Refusal, ReloadConfigRequest, Role,
@@ -115,6 +115,15 @@ impl AdmittedWrite {
     /// # Errors
     /// Fails without running it if an [`EarlyBarrier`] does, or shows that the caller has lost access.
     pub(super) async fn run<F: Future>(
+        self,
+        access: Arc<AccessControl>,
+        handling: F,
+    ) -> Result<F::Output, Refusal> {
+        // The handler's reads share the early barrier.
+        Scope::background("authorization").run(self.run_in_scope(access, handling)).await
+    }
+
+    async fn run_in_scope<F: Future>(
         self,
         access: Arc<AccessControl>,
         handling: F,

@@ -67,13 +67,13 @@ impl LocalReadFacts {
         latest_first.find(|(_, at_us)| **at_us < time_us).map_or(0, |(value, _)| *value)
     }
 
-    /// Checks a leader's answer to a read that began at `started_us`.
+    /// Checks the answer to a linearizable read that began at `started_us`.
     pub fn check_current(&self, group: u32, started_us: u64, found: u64) -> CheckResult {
         let expected = self.value_at(group, started_us);
         if found >= expected {
             return Ok(());
         }
-        Err((DEPOSED, format!("a leader answered {found} after {expected} was acknowledged")))
+        Err((DEPOSED, format!("a node answered {found} after {expected} was acknowledged")))
     }
 
     /// Checks a replica's answer to a read that began at `started_us`.
