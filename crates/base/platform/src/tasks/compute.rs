@@ -3,13 +3,14 @@
 //! At most [`QUEUED_JOBS_MAX`] jobs are queued. If a job panics, the panic resumes in the task that
 //! awaits it. Jobs never wait for peers or timers, and short reads of the disk have pools of their own.
 
+use std::collections::VecDeque;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Semaphore, oneshot};
 
 /// Maximum number of queued or running jobs per pool, enough for one snapshot and tens of small
@@ -30,24 +31,31 @@ pub struct Compute {
 }
 
 struct Pool {
-    jobs: mpsc::SyncSender<Job>,
+    queue: Arc<Mutex<Queue>>,
     capacity: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<Job>,
+    /// The threads that wait for a job. The last one gets the next, because its caches are warm.
+    idle: Vec<Arc<Condvar>>,
+    is_closed: bool,
 }
 
 impl Compute {
     /// Starts a pool of `threads` threads (at least one). They exit when the last clone is dropped.
     #[allow(clippy::disallowed_methods, reason = "the pool owns its threads")]
     pub fn threads(threads: usize) -> io::Result<Self> {
-        let (jobs, queue) = mpsc::sync_channel::<Job>(QUEUED_JOBS_MAX);
-        let queue = Arc::new(Mutex::new(queue));
+        let pool =
+            Pool { queue: Arc::default(), capacity: Arc::new(Semaphore::new(QUEUED_JOBS_MAX)) };
         for number in 0..threads.max(1) {
-            let queue = queue.clone();
+            let queue = pool.queue.clone();
             thread::Builder::new()
                 .name(format!("compute-{number}"))
                 .spawn(move || worker_loop(&queue))?;
         }
-        let capacity = Arc::new(Semaphore::new(QUEUED_JOBS_MAX));
-        Ok(Self { pool: Some(Arc::new(Pool { jobs, capacity })), inline_delay: Duration::ZERO })
+        Ok(Self { pool: Some(Arc::new(pool)), inline_delay: Duration::ZERO })
     }
 
     /// Creates a `Compute` that runs each job in the awaiting task. Used by tests and the
@@ -112,11 +120,32 @@ impl Pool {
             let _ = reply.send(catch_unwind(AssertUnwindSafe(job)));
             drop(capacity);
         });
-        // This never blocks, because the semaphore admits no more jobs than the channel can hold.
-        self.jobs.send(guarded).expect("worker threads live as long as the pool");
+        self.push(guarded);
         match result.await.expect("a job always sends a result, even if it panics") {
             Ok(value) => value,
             Err(panic) => resume_unwind(panic),
+        }
+    }
+
+    /// Queues a job, and wakes at most one thread.
+    fn push(&self, job: Job) {
+        let mut queue = self.queue.lock();
+        queue.jobs.push_back(job);
+        let idle = queue.idle.pop();
+        drop(queue);
+
+        if let Some(idle) = idle {
+            idle.notify_one();
+        }
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        let mut queue = self.queue.lock();
+        queue.is_closed = true;
+        for idle in queue.idle.drain(..) {
+            idle.notify_one();
         }
     }
 }
@@ -128,14 +157,19 @@ fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), BACKGROUND_NICE);
 }
 
-fn worker_loop(queue: &Mutex<mpsc::Receiver<Job>>) {
+fn worker_loop(queue: &Mutex<Queue>) {
+    let woken = Arc::new(Condvar::new());
     loop {
-        // Blocking while holding the lock is intentional: one idle thread waits on the queue and
-        // the others wait on the lock.
-        let job = queue.lock().recv();
-        match job {
-            Ok(job) => job(),
-            Err(mpsc::RecvError) => return,
+        let mut queue = queue.lock();
+        if let Some(job) = queue.jobs.pop_front() {
+            drop(queue);
+            job();
+        } else if queue.is_closed {
+            return;
+        } else {
+            // This kind of condition variable has no spurious wakeups, so a thread is listed once.
+            queue.idle.push(woken.clone());
+            woken.wait(&mut queue);
         }
     }
 }
@@ -167,6 +201,18 @@ mod tests {
         Compute::inline().lower_priority().await;
         assert!(pool.run(nice).await >= BACKGROUND_NICE);
         assert_eq!(nice(), before);
+    }
+
+    #[tokio::test]
+    async fn jobs_that_block_get_a_thread_each() {
+        let compute = Compute::threads(3).unwrap();
+        let all_running = Arc::new(std::sync::Barrier::new(3));
+        for _ in 0..100 {
+            let jobs = [(); 3].map(|()| all_running.clone());
+            let jobs = jobs.map(|barrier| compute.run(move || barrier.wait().is_leader()));
+            let leaders = futures::future::join_all(jobs).await;
+            assert_eq!(leaders.iter().filter(|is_leader| **is_leader).count(), 1);
+        }
     }
 
     #[tokio::test]
