@@ -98,3 +98,22 @@ pub async fn read_records<T: Send + 'static>(
         records.read(read)
     }
 }
+
+/// Like [`read_records`], for lookups that are usually few, and may be abandoned and repeated.
+///
+/// They first run in this task, because changing threads costs many times as much as a cached row.
+///
+/// # Errors
+/// Fails if the disk cannot be read.
+pub async fn look_up_records<T: Send + 'static>(
+    pool: &Compute,
+    records: Records,
+    read: impl Fn(Records) -> T + Send + 'static,
+) -> Result<T, ReadError> {
+    // Without this, a long series of lookups would never let other tasks run.
+    tokio::task::coop::consume_budget().await;
+    if let Some(found) = records.read_at_once(&read) {
+        return Ok(found);
+    }
+    read_records(pool, records, read).await
+}

@@ -29,7 +29,7 @@ use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, Tabl
 use crate::SnapshotError;
 pub use chunks::TableChunks;
 pub use incoming::{ChunkDigest, ChunkInfo, IncomingTable, table_digest};
-use pages::{FileHealth, PageFile};
+use pages::{FileHealth, PageFile, cache_only};
 
 type Raw = &'static [u8];
 type RowReader = redb::ReadOnlyTable<Raw, Raw>;
@@ -386,5 +386,31 @@ impl records::Table for TableView {
             }
             Ok(found)
         })
+    }
+
+    fn cached(&self) -> Option<Arc<dyn records::Table>> {
+        Some(Arc::new(CachedRows(self.clone())))
+    }
+}
+
+/// The rows of a view, as far as their pages are in the cache.
+struct CachedRows(TableView);
+
+impl records::Table for CachedRows {
+    fn revision(&self) -> u64 {
+        self.0.revision()
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        cache_only(|| self.0.get(key))
+    }
+
+    fn range(
+        &self,
+        keys: Range<&[u8]>,
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<Row>, ReadError> {
+        cache_only(|| self.0.range(keys, reverse, limit))
     }
 }

@@ -51,5 +51,5 @@ pub use record::{Key, REVISION_INDEX, Record};
 pub use rows::Sealed;
 pub use snapshot::{ChangedRow, Counters, Part, Parts, Totals};
 pub use store::{Records, Time, Usage};
-pub use table::{ReadError, Row, Table, try_read};
+pub use table::{ReadError, Row, Table, abandon_read, try_read};
 pub use txn::{Precondition, Txn, TxnCommitted, TxnError, TxnResult};

@@ -128,12 +128,22 @@ impl Records {
             }
             Query::Changes { kind, after } => {
                 result.truncated = *after < self.changes_after;
-                let first = (after.saturating_add(1), Key::new("", ""));
-                let keys = self.changes.range(first..).map(|(_, key)| key);
+                let keys = self.retained_changes(*after);
                 result.changed = keys.filter(|key| key.kind() == kind).cloned().collect();
             }
         }
         result
+    }
+
+    /// Returns the keys that were written or deleted after a revision, or `None` if some of them are no
+    /// longer known. This needs no disk.
+    pub fn changed_after(&self, revision: u64) -> Option<impl Iterator<Item = &Key>> {
+        (revision >= self.changes_after).then(|| self.retained_changes(revision))
+    }
+
+    fn retained_changes(&self, after: u64) -> impl Iterator<Item = &Key> {
+        let first = (after.saturating_add(1), Key::new("", ""));
+        self.changes.range(first..).map(|(_, key)| key)
     }
 
     /// Returns the record with this key.

@@ -10,19 +10,22 @@ use std::iter::Peekable;
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mutants::mutant;
 use rpds::RedBlackTreeMapSync;
 
 use crate::layout::{self, Value};
 use crate::limits::INDEX_OVERHEAD_BYTES;
-use crate::table::{Table, fail, malformed};
+use crate::table::{Table, abandon_read, fail, malformed};
 
 /// The number of rows that a scan first reads from the table. Most scans need only one.
 const FIRST_BATCH_ROWS: usize = 2;
 const BATCH_ROWS_MAX: usize = 64;
 /// Maximum number of sealed layers. There is more than one only after a checkpoint has failed.
 const SEALED_MAX: usize = 2;
+/// The most rows that are read on a thread that serves messages. They take a few hundred microseconds.
+pub(crate) const ROWS_AT_ONCE_MAX: usize = 128;
 
 /// A row's key, and its value unless it was deleted.
 pub(crate) type Change = (Arc<[u8]>, Option<Value>);
@@ -82,9 +85,28 @@ pub(crate) struct Rows {
     pub(crate) table: Option<Arc<dyn Table>>,
     /// True if the holder must not wait for the disk.
     pub(crate) is_nonblocking: bool,
+    /// The number of rows that have been visited, if that is limited.
+    visited: Option<Arc<AtomicUsize>>,
+}
+
+/// Counts a visited row, and abandons a limited read that has too many.
+fn visit(visited: Option<&AtomicUsize>) {
+    if visited.is_some_and(|count| count.fetch_add(1, Ordering::Relaxed) >= ROWS_AT_ONCE_MAX) {
+        abandon_read();
+    }
 }
 
 impl Rows {
+    /// Makes every read fail that needs the disk, or that goes beyond [`ROWS_AT_ONCE_MAX`]. Returns
+    /// `None` if the table has no cache.
+    pub(crate) fn limit_to_cache(&mut self) -> Option<()> {
+        if let Some(table) = &mut self.table {
+            *table = table.cached()?;
+            self.visited = Some(Arc::default());
+        }
+        Some(())
+    }
+
     /// Writes or deletes a row. `existed` says whether the map had it.
     pub(crate) fn set(&mut self, key: &[u8], value: Option<Value>, existed: bool) {
         if layout::is_resident(key) {
@@ -99,6 +121,7 @@ impl Rows {
             return self.resident.slots.get(key)?.value.clone();
         }
         self.check_may_block();
+        visit(self.visited.as_deref());
         if let Some(slot) = self.layers().find_map(|layer| layer.slots.get(key)) {
             return slot.value.clone();
         }
@@ -132,7 +155,7 @@ impl Rows {
                 sources.extend(self.table.as_deref().map(|table| read_range(table, keys, reverse)));
             }
         }
-        Merge::new(sources, reverse)
+        Merge { visited: self.visited.as_deref(), ..Merge::new(sources, reverse) }
     }
 
     /// Returns everything that is in memory from the key `start` on, including deletions.
@@ -228,11 +251,13 @@ pub(crate) fn successor(key: &[u8]) -> Vec<u8> {
 pub(crate) struct Merge<'a> {
     sources: Vec<Peekable<Changes<'a>>>,
     reverse: bool,
+    visited: Option<&'a AtomicUsize>,
 }
 
 impl<'a> Merge<'a> {
     fn new(sources: Vec<Changes<'a>>, reverse: bool) -> Self {
-        Self { sources: sources.into_iter().map(Iterator::peekable).collect(), reverse }
+        let sources = sources.into_iter().map(Iterator::peekable).collect();
+        Self { sources, reverse, visited: None }
     }
 }
 
@@ -240,6 +265,7 @@ impl Iterator for Merge<'_> {
     type Item = Change;
 
     fn next(&mut self) -> Option<Change> {
+        visit(self.visited);
         let heads = self.sources.iter_mut().filter_map(|source| Some(&source.peek()?.0));
         let next = if self.reverse { heads.max() } else { heads.min() }?.clone();
         let mut newest = None;

@@ -311,6 +311,14 @@ impl Records {
         try_read(|| read(self))
     }
 
+    /// Runs lookups on a thread that must not block. Returns `None`, and abandons `read`, as soon as it
+    /// needs the disk or more than a few rows. The caller then repeats it within [`Self::read`].
+    pub fn read_at_once<T>(&self, read: impl FnOnce(Self) -> T) -> Option<T> {
+        let mut records = self.clone();
+        records.rows.limit_to_cache()?;
+        records.read(read).ok()
+    }
+
     /// Returns the approximate memory of the writes that the table lacks, in bytes.
     pub fn unmerged_bytes(&self) -> u64 {
         self.rows.unmerged_bytes()

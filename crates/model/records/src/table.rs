@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 
 /// The key and the value of a row.
 pub type Row = (Vec<u8>, Vec<u8>);
@@ -25,6 +26,12 @@ pub trait Table: Send + Sync + 'static {
     /// Returns the first `limit` rows of a range, or the last ones in descending order.
     fn range(&self, keys: Range<&[u8]>, reverse: bool, limit: usize)
     -> Result<Vec<Row>, ReadError>;
+
+    /// Returns a view of the same rows that never blocks, if the table has a cache. It calls
+    /// [`abandon_read`] for a row that is only on disk.
+    fn cached(&self) -> Option<Arc<dyn Table>> {
+        None
+    }
 }
 
 /// Stands in for the table of a restored snapshot until the real one is attached.
@@ -60,6 +67,11 @@ pub fn try_read<T>(read: impl FnOnce() -> T) -> Result<T, ReadError> {
 /// Abandons the enclosing [`try_read`].
 pub(crate) fn fail(error: ReadError) -> ! {
     resume_unwind(Box::new(error))
+}
+
+/// Abandons the enclosing [`Records::read_at_once`](crate::Records::read_at_once).
+pub fn abandon_read() -> ! {
+    fail(ReadError("the rows cannot be read at once".to_owned()))
 }
 
 /// Abandons the enclosing [`try_read`] because of a row that the store cannot have written.

@@ -376,13 +376,18 @@ impl StateMachine for CellReplica {
         self.next = Some((at.index, entry, traceparent));
         let txn = txn?;
         let records = self.shared.cell.read().state().records().clone();
+
+        // Most transactions touch a few cached rows, which is not worth another thread.
+        if let Some(found) = records.read_at_once(|records| records.prefetch(&txn)) {
+            *self.prefetched.lock() = Some(found);
+            return None;
+        }
+
         let prefetched = self.prefetched.clone();
-        records.has_table().then(|| -> Prefetch {
-            Box::new(move || {
-                *prefetched.lock() = Some(records.read(|records| records.prefetch(&txn))?);
-                Ok(())
-            })
-        })
+        Some(Box::new(move || {
+            *prefetched.lock() = Some(records.read(|records| records.prefetch(&txn))?);
+            Ok(())
+        }))
     }
 
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Reply {

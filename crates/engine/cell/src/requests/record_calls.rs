@@ -82,7 +82,9 @@ pub async fn answer_query<F: Future<Output = Result<Records, Refusal>>>(
     }
     let result = match query {
         Query::Revision | Query::Changes { .. } => Ok(records.query(&query)),
-        _ => ports::read_records(disk_reads, records, move |records| records.query(&query)).await,
+        _ => {
+            ports::look_up_records(disk_reads, records, move |records| records.query(&query)).await
+        }
     };
     Ok(codec::records::query_result_to_wire(
         result.map_err(ports::requests::errors::records_unreadable)?,

@@ -136,10 +136,11 @@ impl Replica {
     pub(crate) async fn prefetch(&mut self, at: LogPosition, command: &[u8]) -> io::Result<bool> {
         loop {
             let job = self.call("prefetch", at.index, |machine| machine.prefetch(at, command));
-            let Some(job) = job.flatten() else {
-                return Ok(true);
+            let read = match job.flatten() {
+                Some(job) => self.context.prefetch_pool.run(job).await,
+                None => Ok(()),
             };
-            let Err(error) = self.context.prefetch_pool.run(job).await else {
+            let Err(error) = read else {
                 self.shared.clear_apply_read_failure();
                 return Ok(true);
             };

@@ -28,6 +28,20 @@ const SYNC_EVERY_PAGES: u64 = 4_096;
 /// How often a read is tried. After a failure, redb must be opened again.
 const READ_ATTEMPTS: u32 = 3;
 
+tokio::task_local! {
+    /// Set while the thread reads a table and must not block.
+    static IS_CACHE_ONLY: ();
+}
+
+/// Runs a read of a table, and [abandons](records::abandon_read) it at the first page that is not in
+/// redb's cache.
+///
+/// redb has no such read of its own, and closes the database after any error from its file. Unwinding
+/// is safe, because a reader holds no exclusive lock and has changed nothing when it asks for a page.
+pub(super) fn cache_only<T>(read: impl FnOnce() -> T) -> T {
+    IS_CACHE_ONLY.sync_scope((), read)
+}
+
 /// What a table's owner shares with the file.
 #[derive(Default)]
 pub(super) struct FileHealth {
@@ -161,6 +175,10 @@ impl StorageBackend for PageFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        if IS_CACHE_ONLY.try_get().is_ok() {
+            records::abandon_read();
+        }
+
         self.run(|| {
             if offset == 0 && out.len() <= HEADER_BYTES {
                 let mut header = [0; HEADER_BYTES];

@@ -59,6 +59,34 @@ fn table_path(disk: &MemoryDisk) -> std::path::PathBuf {
 }
 
 #[tokio::test]
+async fn read_at_once_never_reaches_the_disk_and_leaves_the_table_usable() {
+    let disk = MemoryDisk::default();
+    let (mut records, _) = filled(&disk, 200).await;
+    let table = reopen(&disk).await.unwrap();
+    records.set_table(Arc::new(table.view().await.unwrap())).unwrap();
+    let has_ticket = |records: Records| records.get(&Key::new("ticket", "000007")).is_some();
+
+    // A read of the disk would close the table.
+    disk.faults(|faults| faults.fail_every_nth_read = 1);
+    assert_eq!(records.read_at_once(has_ticket), None);
+    assert!(!table.has_failed());
+
+    disk.faults(|faults| faults.fail_every_nth_read = 0);
+    assert_eq!(records.clone().read(has_ticket), Ok(true));
+    assert_eq!(records.read_at_once(has_ticket), Some(true));
+}
+
+#[tokio::test]
+async fn read_at_once_gives_up_a_long_scan_of_cached_rows() {
+    let (records, _table) = filled(&MemoryDisk::default(), 200).await;
+    let count = |limit| move |records: Records| records.of_kind("ticket").take(limit).count();
+    assert_eq!(records.clone().read(count(200)), Ok(200));
+
+    assert_eq!(records.read_at_once(count(50)), Some(50));
+    assert_eq!(records.read_at_once(count(200)), None);
+}
+
+#[tokio::test]
 async fn check_finds_a_table_that_was_truncated_while_open() {
     let disk = MemoryDisk::default();
     let (_records, table) = filled(&disk, 20).await;

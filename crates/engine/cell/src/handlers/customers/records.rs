@@ -63,7 +63,7 @@ async fn routing_facts(replica: &CellHandle, identity: Identity<'_>) -> Option<R
     let records = replica.view().records();
     let key = key(&records, IDENTITY, identity)?;
     let pool = &replica.env().disk_reads;
-    let found = ports::read_records(pool, records, move |records| records.get(&key)).await;
+    let found = ports::look_up_records(pool, records, move |records| records.get(&key)).await;
     RoutingFacts::decode(&*found.ok()??.value).ok()
 }
 

@@ -43,7 +43,7 @@ async fn find_receipt(replica: &CellHandle, key: Key) -> Result<Option<Arc<Recor
         return Ok(None);
     }
     let pool = &replica.env().disk_reads;
-    let found = ports::read_records(pool, records, move |records| records.get(&key));
+    let found = ports::look_up_records(pool, records, move |records| records.get(&key));
     found.await.map_err(records_unreadable)
 }
 
