@@ -19,6 +19,7 @@ mod extensions;
 pub mod integration;
 pub mod jobs;
 mod late_bound;
+mod look_up;
 mod personal_data;
 pub mod recovery;
 pub mod redaction;

@@ -32,6 +32,10 @@ impl Worker for Observer {
         "channels"
     }
 
+    fn may_wait(&self) -> bool {
+        true
+    }
+
     fn observe(&self, group: u32, records: &Snapshot) {
         if group != CONTROL_GROUP {
             self.0.count_waiting(group, records);
@@ -79,7 +83,7 @@ impl Channels {
         };
         let account = swept.account.clone();
         let last =
-            self.context.store.read(records.0, move |records| records.get::<SweepState>(&account));
+            self.context.look_up(records.0, move |records| records.get::<SweepState>(&account));
         if last.await?.is_some_and(|stored| stored.value == *swept) {
             return Ok(());
         }

@@ -1,77 +1,120 @@
-//! Lets the workers and timers of a group that have nothing to do share one wait.
+//! Wakes those workers and jobs of a group that have something to do.
+//!
+//! A worker wakes for a new event. A job wakes when a record of its kind changes or becomes due. One
+//! loop watches the replica and the clock for all of them, so a change costs the others nothing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::WallClock;
 use ports::RecordReplica;
-use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use records::Records;
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 
+/// The shortest time between two looks at the clock alone. Timers that are this close fire together.
+const CLOCK_CHECK_MS_MIN: u64 = 10;
 /// How often the clock is read while nothing is due sooner. It can step forward.
-const CLOCK_CHECK_MS: u64 = 1_000;
+const CLOCK_CHECK_MS_MAX: u64 = 1_000;
 
 /// The loops of one group that wait for a change to its records, or for a timer to become due.
-#[derive(Default)]
 pub(crate) struct IdleLoops {
-    /// The earliest condition that any loop waits for, or `None` if none waits.
-    awaited: Mutex<Option<Awaited>>,
-    /// Signals a change of `awaited`.
-    joined: Notify,
-    wake: Notify,
-}
-
-#[derive(Clone, Copy)]
-struct Awaited {
-    revision: u64,
-    due_at_ms: u64,
+    /// The revision at which the loops were started.
+    first_revision: u64,
+    feed_end: watch::Sender<u64>,
+    /// The signal for the jobs of each kind.
+    kinds: BTreeMap<&'static str, watch::Sender<()>>,
+    /// When the jobs of a kind want to be woken, in Unix milliseconds.
+    alarms: Mutex<BTreeMap<&'static str, u64>>,
+    /// Signals an alarm that is earlier than all others.
+    rescheduled: Notify,
 }
 
 impl IdleLoops {
-    /// Waits until the records are newer than `revision`, or the clock has reached `due_at_ms`. May
-    /// return earlier.
-    pub(crate) async fn wait(&self, revision: u64, due_at_ms: Option<u64>) {
-        let woken = self.wake.notified();
-        {
-            let own = Awaited { revision, due_at_ms: due_at_ms.unwrap_or(u64::MAX) };
-            let mut awaited = self.awaited.lock();
-            let earliest = awaited.get_or_insert(own);
-            earliest.revision = earliest.revision.min(own.revision);
-            earliest.due_at_ms = earliest.due_at_ms.min(own.due_at_ms);
+    /// Prepares for the changes that follow `records`, and for jobs of these kinds.
+    pub(crate) fn new(records: &Records, kinds: impl Iterator<Item = &'static str>) -> Self {
+        Self {
+            first_revision: records.revision(),
+            feed_end: watch::Sender::new(*records.feed_range().end()),
+            kinds: kinds.map(|kind| (kind, watch::Sender::new(()))).collect(),
+            alarms: Mutex::default(),
+            rescheduled: Notify::new(),
         }
-        self.joined.notify_one();
-        woken.await;
     }
 
-    /// Watches the replica and the clock forever. Wakes all loops when one of them can continue, but
-    /// at most once in `interval`.
-    pub(crate) async fn watch(
-        &self,
-        replica: &dyn RecordReplica,
-        clock: &dyn WallClock,
-        interval: Duration,
-    ) {
+    /// Waits until the feed has an event after the sequence number `position`.
+    pub(crate) async fn wait_for_event(&self, position: u64) {
+        let mut feed_end = self.feed_end.subscribe();
+        while *feed_end.borrow_and_update() <= position {
+            platform::changed(&mut feed_end).await;
+        }
+    }
+
+    /// Returns a signal that changes with the records of a job's kind, and at its alarm.
+    pub(crate) fn subscribe(&self, kind: &str) -> watch::Receiver<()> {
+        self.kinds[kind].subscribe()
+    }
+
+    /// Wakes the jobs of a kind at `wall_ms`, unless they already have an earlier alarm.
+    pub(crate) fn set_alarm(&self, kind: &'static str, wall_ms: u64) {
+        let mut alarms = self.alarms.lock();
+        if alarms.values().all(|other| wall_ms < *other) {
+            self.rescheduled.notify_one();
+        }
+
+        let alarm = alarms.entry(kind).or_insert(wall_ms);
+        *alarm = wall_ms.min(*alarm);
+    }
+
+    /// Watches the replica and the clock forever.
+    pub(crate) async fn watch(&self, replica: &dyn RecordReplica, clock: &dyn WallClock) {
         let mut revisions = replica.revisions();
+        let mut revision = self.first_revision;
         loop {
-            let revision = *revisions.borrow_and_update();
+            revisions.mark_unchanged();
+            revision = self.announce_changes(&replica.records(), revision);
+
             let now_ms = clock.now_ms();
-            let is_met =
-                |awaited: &mut Awaited| revision > awaited.revision || now_ms >= awaited.due_at_ms;
-            if self.awaited.lock().take_if(is_met).is_some() {
-                self.wake.notify_waiters();
-                sleep(interval).await;
-                continue;
+            let wait_ms = self.ring_alarms(now_ms) - now_ms;
+            let wait_ms = wait_ms.clamp(CLOCK_CHECK_MS_MIN, CLOCK_CHECK_MS_MAX);
+            tokio::select! {
+                biased;
+                () = platform::changed(&mut revisions) => {}
+                () = self.rescheduled.notified() => {}
+                () = sleep(Duration::from_millis(wait_ms)) => {}
             }
-            let due_at_ms = self.awaited.lock().map_or(u64::MAX, |awaited| awaited.due_at_ms);
-            let wait_ms = due_at_ms.saturating_sub(now_ms).min(CLOCK_CHECK_MS);
-            let changed = async {
-                tokio::select! {
-                    biased;
-                    () = platform::changed(&mut revisions) => {}
-                    () = self.joined.notified() => {}
-                }
-            };
-            timeout(Duration::from_millis(wait_ms).max(interval), changed).await.ok();
+        }
+    }
+
+    /// Wakes the loops that the changes after a revision concern, and returns the new revision.
+    fn announce_changes(&self, records: &Records, after: u64) -> u64 {
+        let feed_end = *records.feed_range().end();
+        self.feed_end.send_if_modified(|known| std::mem::replace(known, feed_end) != feed_end);
+
+        match records.changed_after(after) {
+            Some(keys) => keys.for_each(|key| self.wake(key.kind())),
+            None => self.kinds.keys().for_each(|kind| self.wake(kind)),
+        }
+        records.revision()
+    }
+
+    /// Wakes the jobs whose alarms are due, and returns the time of the next alarm.
+    fn ring_alarms(&self, now_ms: u64) -> u64 {
+        let mut alarms = self.alarms.lock();
+        alarms.retain(|kind, wall_ms| {
+            let is_due = *wall_ms <= now_ms;
+            if is_due {
+                self.wake(kind);
+            }
+            !is_due
+        });
+        alarms.values().copied().min().unwrap_or(u64::MAX)
+    }
+
+    fn wake(&self, kind: &str) {
+        if let Some(jobs) = self.kinds.get(kind) {
+            jobs.send_replace(());
         }
     }
 }

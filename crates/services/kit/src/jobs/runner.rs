@@ -20,7 +20,7 @@ use ports::requests::errors::is_transient;
 use ports::{Causes, Effect, ProblemSource, Quota, RecordReplica, Scope};
 use proto_api::v1::Refusal;
 use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, Records, limits};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::jobs::backoff::{Backoffs, Delayed};
 use crate::jobs::cursor::Cursor;
@@ -34,8 +34,13 @@ use crate::store::former_periods;
 use crate::store::transaction::{Headroom, Transaction};
 use crate::{AnyJob, JobRules, ServiceContext, Span};
 
-/// The shortest time between two looks for new events and due timers. This batches the work, so that
-/// a busy cell writes a few extra log entries per second and not one per event.
+/// The shortest time between two batches of a worker, or two selections of a job's due records.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+/// How much longer than a selection the pause after it is, so that searching a backlog takes at most a
+/// fifth of a thread.
+const PAUSE_FACTOR: u32 = 4;
+/// The time between two batches for which no one waits, and after which work that could not start is
+/// tried again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a node checks which groups it leads, and how often a leader deletes expired data.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +58,8 @@ const FEED_BYTES_MIN: u64 = 32 << 20;
 const HORIZON_MARGIN_MS: u64 = 60_000;
 /// Maximum number of jobs of one kind that run at the same time in one group.
 const CONCURRENT_JOBS_MAX: usize = 64;
+/// Maximum number of due records that one selection offers to their job.
+const EXAMINED_MAX: usize = 10_000;
 
 /// A consumer of every group's event feed.
 pub trait Worker: Send + Sync + 'static {
@@ -64,7 +71,8 @@ pub trait Worker: Send + Sync + 'static {
         false
     }
 
-    /// Returns true if no one waits for the worker's writes. See [`Transaction::may_wait`].
+    /// Returns true if no one waits for the worker's writes. It then handles events in batches, and
+    /// not at once. See also [`Transaction::may_wait`].
     fn may_wait(&self) -> bool {
         false
     }
@@ -82,8 +90,8 @@ pub trait Worker: Send + Sync + 'static {
     /// Adds the writes for one event, at most 512 KiB, to the group's transaction. The transaction
     /// also contains the writes for earlier events, which `records` does not show yet.
     ///
-    /// It runs on a thread that may wait for the disk.
-    /// A worker never waits for the network. It writes a record with a timer instead.
+    /// A read of `records` may abandon the call, which is then repeated on a thread that can wait for
+    /// the disk. A worker never waits for the network. It writes a record with a timer instead.
     ///
     /// # Errors
     /// After an error, nothing is written and the worker receives the same events again.
@@ -237,11 +245,10 @@ impl Batch {
 struct DueTimers {
     /// The records whose jobs may start now.
     admitted: Vec<Arc<Record>>,
-    /// True if any record is due and not delayed, even if it is running or was not admitted.
-    has_due: bool,
+    /// True if a record is due, but may not start yet.
+    has_left_over: bool,
+    /// When the next record becomes due, unless the selection has ended before it.
     next_due_ms: Option<u64>,
-    /// When the first delayed record may run again.
-    delayed_until: Option<Instant>,
 }
 
 impl DueTimers {
@@ -254,27 +261,36 @@ impl DueTimers {
         failed: &BTreeSet<Key>,
         delayed: &Delayed,
     ) -> Self {
-        let now_ms = if clock.is_settled() { clock.now_ms() } else { 0 };
+        let now_ms = clock.now_ms();
+        let is_settled = clock.is_settled();
         let may_delete = clock.may_delete();
-        let timers = records.timers(rules.kind);
-        let mut timers = timers.filter(|record| !delayed.contains(record)).peekable();
-        let next_due_ms = timers.peek().map(|record| record.due_at_ms);
-        let due = timers.take_while(|record| record.due_at_ms <= now_ms);
-        let mut due = due.filter(|record| may_delete || !(rules.deletes)(record)).peekable();
-        let has_due = due.peek().is_some();
-        let mut admitted = Vec::new();
-        for record in due.filter(|record| !failed.contains(&record.key)).take(10 * BATCH_MAX) {
-            if running.len() == CONCURRENT_JOBS_MAX {
+
+        let mut due = Self::default();
+        let mut examined = 0;
+        for record in records.timers(rules.kind).filter(|record| !delayed.contains(record)) {
+            if record.due_at_ms > now_ms {
+                due.next_due_ms = Some(record.due_at_ms);
                 break;
             }
-            if !running.contains_key(&record.key)
-                && (rules.admits)(&record, &mut running.values().map(Arc::as_ref))
-            {
+            if !is_settled || running.len() == CONCURRENT_JOBS_MAX || examined == EXAMINED_MAX {
+                due.has_left_over = true;
+                break;
+            }
+            if running.contains_key(&record.key) {
+                continue;
+            }
+
+            let is_eligible =
+                !failed.contains(&record.key) && (may_delete || !(rules.deletes)(&record));
+            examined += usize::from(is_eligible);
+            if is_eligible && (rules.admits)(&record, &mut running.values().map(Arc::as_ref)) {
                 running.insert(record.key.clone(), record.clone());
-                admitted.push(record);
+                due.admitted.push(record);
+            } else {
+                due.has_left_over = true;
             }
         }
-        Self { admitted, has_due, next_due_ms, delayed_until: delayed.until }
+        due
     }
 }
 
@@ -339,14 +355,14 @@ impl Runner {
     }
 
     async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
-        let idle = IdleLoops::default();
+        let idle = IdleLoops::new(&replica.records(), self.jobs.iter().map(|job| job.rules().kind));
         let retention =
             Enforcer { context: &self.context, group, replica: &*replica, jobs: &self.jobs };
         let mut loops: Vec<BoxFuture<'_, ()>> = vec![
             Box::pin(self.run_maintenance(group, &*replica)),
             Box::pin(retention.run()),
             Box::pin(former_periods::convert_all(&self.context, group, &*replica)),
-            Box::pin(idle.watch(&*replica, &*self.context.env.clock, POLL_INTERVAL)),
+            Box::pin(idle.watch(&*replica, &*self.context.env.clock)),
         ];
         for worker in &self.workers {
             loops.push(Box::pin(self.run_worker(group, &*replica, worker, &idle)));
@@ -374,14 +390,8 @@ impl Runner {
             }
             let records = replica.records();
             let feed_end = *records.feed_range().end();
-            let revision = records.revision();
-            let handled = if position > 0 && position == feed_end {
-                Ok(position)
-            } else {
-                Scope::background(worker.name())
-                    .run(self.handle_batch(group, records, replica.causes(), worker, position))
-                    .await
-            };
+            let handling = self.handle_batch(group, records, replica.causes(), worker, position);
+            let handled = Scope::background(worker.name()).run(handling).await;
             match &handled {
                 Err(refused) if refused.retry_after_ms == 0 => {
                     let reason = refused.message.clone();
@@ -399,7 +409,10 @@ impl Runner {
                         (true, false) => sleep(POLL_INTERVAL).await,
                         (false, _) => {
                             is_caught_up = true;
-                            idle.wait(revision, None).await;
+                            let pause = if worker.may_wait() { POLL_INTERVAL } else { PAUSE_MIN };
+                            let earliest = Instant::now() + pause;
+                            idle.wait_for_event(position).await;
+                            pause_until(earliest).await;
                         }
                     }
                 }
@@ -426,7 +439,14 @@ impl Runner {
         let tracing = EventTracing { tracer: self.context.env.tracer.clone(), causes };
         let plan =
             move |records: &Snapshot| Batch::plan(group, records, &*handler, position, &tracing);
-        let Batch { start, end, missed, writes, spans } = store.read(records, plan).await?;
+
+        // A batch that has gathered is rarely short enough for this thread.
+        let batch = if worker.may_wait() {
+            store.read(records, plan).await
+        } else {
+            self.context.look_up(records, plan).await
+        };
+        let Batch { start, end, missed, writes, spans } = batch?;
         if !writes.is_empty() && store.commit(group, writes).await?.is_none() {
             return Ok(start);
         }
@@ -460,64 +480,58 @@ impl Runner {
         // The records that have failed wait until every other due record has had its turn.
         let mut failed = BTreeSet::<Key>::new();
         let mut backoffs = Backoffs::default();
+        let mut changes = idle.subscribe(rules.kind);
         loop {
-            let records = replica.records();
-            let revision = records.revision();
+            changes.mark_unchanged();
+            let started = Instant::now();
             let delayed = backoffs.delayed();
-            let due = match self.due_timers(records, rules, &running, &failed, delayed).await {
-                Ok(due) => due,
-                Err(_) => {
-                    sleep(RetryPolicy::RUNNER.delay(1)).await;
-                    continue;
-                }
+            let mut select_at = delayed.until;
+            let selecting = self.due_timers(replica.records(), rules, &running, &failed, delayed);
+            let Ok(due) = selecting.await else {
+                sleep(RetryPolicy::RUNNER.delay(1)).await;
+                continue;
             };
+            let pause = (started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, POLL_INTERVAL);
+            let earliest = Instant::now() + pause;
 
             for record in due.admitted {
                 running.insert(record.key.clone(), record.clone());
                 let cause = causes.fire(&record);
                 let span = Span::job(&self.context.env.tracer, cause, "timer", rules.kind);
-                firing.push(fire(&self.context.store, group, &**job, record, span));
+                firing.push(fire(&self.context, group, &**job, record, span));
             }
-            if running.len() < CONCURRENT_JOBS_MAX {
+
+            if let Some(due_ms) = due.next_due_ms {
+                idle.set_alarm(rules.kind, due_ms);
+            }
+            if running.len() < CONCURRENT_JOBS_MAX && !failed.is_empty() {
                 failed.clear();
+                select_at = Some(earliest);
+            } else if due.has_left_over {
+                // Nothing announces that the date is no longer in doubt.
+                select_at = Some(Instant::now() + POLL_INTERVAL);
             }
 
-            if running.is_empty() && !due.has_due {
-                let changed = idle.wait(revision, due.next_due_ms);
-                match due.delayed_until {
-                    Some(until) => tokio::time::timeout_at(until, changed).await.unwrap_or(()),
-                    None => changed.await,
+            // A job that ends frees its slot at once, so a slow one delays no other.
+            while select_at.is_none_or(|at| Instant::now() < at) {
+                let pausing = sleep_until(select_at.unwrap_or(earliest));
+                tokio::select! {
+                    biased;
+                    Some((record, attempt)) = firing.next() => {
+                        running.remove(&record.key);
+                        if attempt != Attempt::Advanced {
+                            failed.insert(record.key.clone());
+                        }
+                        if attempt == Attempt::Blocked {
+                            backoffs.note_failure(&record);
+                        } else {
+                            backoffs.forget(&record);
+                        }
+                    }
+                    () = platform::changed(&mut changes) => {}
+                    () = pausing, if select_at.is_some() => break,
                 }
-                continue;
-            }
-
-            let next_poll = Instant::now() + POLL_INTERVAL;
-            while let Ok(Some(fired)) = tokio::time::timeout_at(next_poll, firing.next()).await {
-                let (record, attempt) = fired;
-                running.remove(&record.key);
-                if attempt != Attempt::Advanced {
-                    failed.insert(record.key.clone());
-                }
-                if attempt == Attempt::Blocked {
-                    backoffs.note_failure(&record);
-                } else {
-                    backoffs.forget(&record);
-                }
-                if firing.is_empty() {
-                    break;
-                }
-            }
-
-            if firing.is_empty() {
-                // With work left over, the next batch starts as soon as this one has finished.
-                let delayed = backoffs.delayed();
-                let left =
-                    self.due_timers(replica.records(), rules, &running, &failed, delayed).await;
-                if left.is_ok_and(|left| left.has_due) {
-                    sleep(POLL_INTERVAL / 20).await;
-                } else {
-                    tokio::time::sleep_until(next_poll).await;
-                }
+                select_at = Some(earliest);
             }
         }
     }
@@ -537,9 +551,9 @@ impl Runner {
         let running = running.clone();
         let failed = failed.clone();
         let select = move |records: &Snapshot| {
-            Ok(DueTimers::select(&records.0, rules, &*clock, running, &failed, &delayed))
+            Ok(DueTimers::select(&records.0, rules, &*clock, running.clone(), &failed, &delayed))
         };
-        self.context.store.read(records, select).await
+        self.context.look_up(records, select).await
     }
 
     /// Deletes expired records and consumed events, and maintains the subscription to message events.
@@ -776,12 +790,13 @@ enum Attempt {
 /// Runs a job once. If the record is unchanged, the job keeps its slot for the retry delay, which
 /// bounds the attempts per second however many records fail.
 async fn fire(
-    store: &crate::Store,
+    context: &ServiceContext,
     group: u32,
     job: &dyn AnyJob,
     record: Arc<Record>,
     span: Span,
 ) -> (Arc<Record>, Attempt) {
+    let store = &context.store;
     let JobRules { kind, reads_as_leader, .. } = job.rules();
     let firing = async {
         if reads_as_leader {
@@ -797,7 +812,8 @@ async fn fire(
     }
 
     let key = record.key.clone();
-    let latest = store.read_local(group, move |records| Ok(records.0.get(&key))).await;
+    let records = store.replica(group).map(|replica| replica.records()).unwrap_or_default();
+    let latest = context.look_up(records, move |records| Ok(records.0.get(&key))).await;
     let has_advanced =
         latest.is_ok_and(|latest| latest.is_none_or(|latest| latest.revision != record.revision));
     if has_advanced {
@@ -808,6 +824,13 @@ async fn fire(
     match result {
         Err(refused) if !is_transient(&refused) => (record, Attempt::Blocked),
         _ => (record, Attempt::Interrupted),
+    }
+}
+
+/// Waits until `end`. A timer would delay the caller even if that has passed.
+async fn pause_until(end: Instant) {
+    if Instant::now() < end {
+        sleep_until(end).await;
     }
 }
 

@@ -98,6 +98,54 @@ async fn worker_continues_after_a_failover_and_the_feed_is_trimmed_behind_it() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn worker_handles_each_of_a_quick_series_of_events_at_once() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let cell = &memory.groups[1];
+    Runner::start(&context, vec![Arc::new(Copier)], vec![]);
+    advance().await;
+
+    for count in 1..=10 {
+        append(cell, "copy", 0, 1);
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert_eq!(cell.records().usage_of(Item::KIND).records, count);
+    }
+}
+
+/// A [`Counter`] that takes an hour for the item named `slow`.
+struct Uneven;
+
+#[dyn_async::dyn_async]
+impl Job for Uneven {
+    type Record = Item;
+
+    async fn run(
+        &self,
+        group: u32,
+        due: &Stored<Item>,
+        writes: &mut Transaction,
+    ) -> Result<Next<Item>, Refusal> {
+        if due.value.name == "slow" {
+            tokio::time::sleep(Duration::from_secs(3_600)).await;
+        }
+        Counter.run(group, due, writes).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_starts_at_once_while_a_slow_one_runs() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    put_due(&context, "slow").await;
+    Runner::start(&context, vec![], vec![Arc::new(Uneven)]);
+    advance().await;
+
+    for _ in 0..10 {
+        put_due(&context, "quick").await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert_eq!(fired(&memory.groups[1]), ["quick 1", "slow 0"]);
+    }
+}
+
 /// A worker that fails while its flag is set, and is otherwise a [`Copier`].
 struct Stalling(Mutex<bool>);
 
