@@ -1,4 +1,4 @@
-//! Lets transactions for which no one waits share the log entry of another.
+//! Lets transactions share a log entry: those that arrive together, and those for which no one waits.
 //!
 //! Most of a small entry's cost is its messages and its syncs, and most transactions are bookkeeping:
 //! a cursor, a finished job, a row of a report. These wait here until the cell commits its next
@@ -125,10 +125,13 @@ impl LeaderHandler {
         {
             return received.unwrap_or_else(|_| Err(outcome_unknown()));
         }
-        let entries = into_entries(std::mem::take(&mut *self.waiting_txns.lock()));
+
         let leader = self.clone();
         // A separate task commits, so that canceling this call does not cancel the others.
         let committing = async move {
+            // The tasks that are ready to run may have transactions too.
+            tokio::task::yield_now().await;
+            let entries = into_entries(std::mem::take(&mut *leader.waiting_txns.lock()));
             join_all(entries.into_iter().map(|entry| leader.commit_entry(entry))).await;
         };
         self.handle.env().edge.spawn("commit", committing).detach();
