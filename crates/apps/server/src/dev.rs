@@ -65,6 +65,9 @@ pub struct DevOptions {
     pub profile: Option<TimingProfile>,
     /// The routing configuration as TOML, or `None` for the sample configuration.
     pub routing_config: Option<String>,
+    /// The site that creates the cluster, and so starts with the control group's leader and the
+    /// default cell.
+    pub founding_site: &'static str,
     /// Whether all sites share one cell. Otherwise, each site has its own.
     pub one_cell: bool,
     /// Whether a drill closes the site's client connections. Otherwise, they fall silent, as they do
@@ -97,6 +100,7 @@ impl Default for DevOptions {
             round_trips: wan::ROUND_TRIPS_MS,
             profile: None,
             routing_config: None,
+            founding_site: SITES[0].0,
             one_cell: true,
             drills_reset_clients: false,
             origins: Vec::new(),
@@ -205,6 +209,8 @@ pub async fn dev_with(
 ) -> Result<DevCluster, NodeError> {
     let links = WanLinks::with_round_trips(options.wan.then_some(options.round_trips));
     let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
+    let founder = SITES.iter().position(|(site, _)| *site == options.founding_site).unwrap_or(0);
+    configs.rotate_left(founder);
     let envs: Vec<Env> =
         configs.iter().map(|config| node_env(&env, &options, &links, config)).collect();
     let sample = || SAMPLE_ROUTING_CONFIG.to_owned();
@@ -233,7 +239,11 @@ pub async fn dev_with(
         joining.push(start(config, env));
     }
     match try_join_all(joining).await {
-        Ok(others) => Ok(DevCluster { nodes: std::iter::once(first).chain(others).collect() }),
+        Ok(others) => {
+            let mut nodes = Vec::from_iter(std::iter::once(first).chain(others));
+            nodes.rotate_right(founder);
+            Ok(DevCluster { nodes })
+        }
         Err(error) => {
             first.shutdown().await;
             Err(error)

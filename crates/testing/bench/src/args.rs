@@ -55,8 +55,8 @@ pub enum BenchCommand {
     Balance(BenchBalanceArgs),
     /// Count what each action of an agent costs on three distant sites.
     ///
-    /// Reports round trips, log entries, quorum reads, RPCs and bytes, using simulated time. Fails if
-    /// a count is above its limit.
+    /// Reports round trips, log entries, quorum reads, RPCs and bytes, using simulated time. Also
+    /// counts the round trips of every public RPC. Fails if a count is missing or above its limit.
     Actions(BenchActionsArgs),
     /// Plan a week of shifts for three sites, and play it through the router.
     ///
@@ -326,6 +326,10 @@ pub struct BenchIdleArgs {
 
 #[derive(Debug, Args)]
 pub struct BenchActionsArgs {
+    /// Run only this script of `crates/testing/bench/rpcs`, and show each call's commits and barriers.
+    /// JSON output also has the responses. Repeat it for several scripts.
+    #[arg(long = "script", value_name = "NAME")]
+    pub scripts: Vec<String>,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

@@ -46,6 +46,8 @@ use platform::Executor;
 use serde::Serialize;
 
 use crate::args::{BenchCommand, Cli};
+use crate::company::actions::rpcs::{self, RpcsReport};
+use crate::company::actions::{self, ActionsReport};
 use crate::harness::setup;
 
 /// The allocator that the server uses. It also reduces the load generator's CPU usage.
@@ -153,9 +155,25 @@ fn run_balance(args: &args::BenchBalanceArgs) -> anyhow::Result<()> {
 }
 
 fn run_actions(args: &args::BenchActionsArgs) -> anyhow::Result<()> {
-    let report = company::actions::run()?;
-    print(&report, args.output, company::actions::lines)?;
-    company::actions::check_limits(&report)
+    #[derive(Serialize)]
+    struct Report {
+        #[serde(flatten)]
+        actions: ActionsReport,
+        rpcs: RpcsReport,
+    }
+
+    if !args.scripts.is_empty() {
+        let report = rpcs::trace(&args.scripts)?;
+        print(&report, args.output, RpcsReport::lines)?;
+        return report.check();
+    }
+
+    let report = Report { actions: actions::run()?, rpcs: rpcs::count_all()? };
+    print(&report, args.output, |Report { actions, rpcs }| {
+        [actions::lines(actions), vec![String::new()], rpcs.lines()].concat()
+    })?;
+    actions::check_limits(&report.actions)?;
+    report.rpcs.check()
 }
 
 /// Fails a run that lost messages. A slow run still succeeds, because speed depends on the machine.

@@ -10,4 +10,4 @@ mod wire;
 
 pub use connection::{Connection, Timing};
 pub use page::{Company, ListedTicket, Page};
-pub use wire::{Failure, Messages};
+pub use wire::{Failure, Messages, interruption};

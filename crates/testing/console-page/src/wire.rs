@@ -81,7 +81,7 @@ pub(crate) fn envelope(request: &Value) -> Vec<u8> {
 }
 
 /// Returns why a stream must be opened again, if this message says so.
-pub(crate) fn interruption(message: &[u8]) -> Option<Failure> {
+pub fn interruption(message: &[u8]) -> Option<Failure> {
     #[derive(Deserialize)]
     struct Notices {
         interrupted: Option<Value>,

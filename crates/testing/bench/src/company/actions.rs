@@ -4,9 +4,12 @@
 //! action's duration is the sum of the round trips that it waits for, and every count is exact. The
 //! desks send the console's requests. The mailbox and the chat are at one desk's site, and the other
 //! desk is 200 ms away. The third site is 600 ms from both.
+//!
+//! [`rpcs`] counts the round trips of each single RPC in the same way.
 
 mod chat;
 mod meter;
+pub mod rpcs;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -20,6 +23,7 @@ use platform::memory::{self, ManualClock};
 use platform::{AbortOnDrop, Env, Random};
 use serde::Serialize;
 use serde_json::{Value, json};
+use server::dev::{DevOptions, SITES};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use workload::admin::new_user;
@@ -27,8 +31,9 @@ use workload::ledger::{Ledger, Outcome};
 use workload::mail::{Correspondents, FakeMail, MAILBOX, PostOffice as _, thread_number};
 use workload::office::{Habits, Office, Person};
 
-use self::meter::{Meter, ROUND_TRIP, Tally};
+use self::meter::{Meter, ROUND_TRIP, ROUND_TRIP_MS, Tally, round_trips};
 use super::SENDERS;
+use super::cluster::routing_toml;
 use crate::soak::chats::TIMING;
 use crate::soak::routing_config;
 
@@ -38,6 +43,8 @@ type Page = console_page::Page<Person>;
 const HOME: usize = 0;
 /// The site of the other desk.
 const AWAY: usize = 1;
+/// The round-trip time to the third site, which must make no difference to the desks.
+const SLOW_ROUND_TRIP_MS: u64 = 600;
 /// The token of a development cluster's admin.
 const ADMIN_TOKEN: &str = "dev";
 /// The mails that arrive at once, and then fill the list. At 100 a second, they take 15 round trips.
@@ -118,10 +125,15 @@ struct Bench {
 
 /// Performs every action.
 pub fn run() -> anyhow::Result<ActionsReport> {
+    in_simulated_time(perform_all())
+}
+
+/// Runs `work` on this thread, with a clock that advances whenever every task waits.
+fn in_simulated_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_time().start_paused(true).build()?;
+    let runtime = builder.enable_all().start_paused(true).build()?;
     #[allow(clippy::disallowed_methods, reason = "this thread has nothing else to do")]
-    runtime.block_on(Box::pin(perform_all()))
+    runtime.block_on(Box::pin(work))
 }
 
 /// Returns an environment in memory whose wall clock follows the simulated time.
@@ -142,7 +154,16 @@ fn simulated_env() -> Env {
 
 async fn perform_all() -> anyhow::Result<ActionsReport> {
     let env = simulated_env();
-    let meter = Arc::new(Meter::start(&env).await?);
+    let options = DevOptions {
+        round_trips: [
+            ("sha", "fra", ROUND_TRIP_MS),
+            ("sha", "iad", SLOW_ROUND_TRIP_MS),
+            ("fra", "iad", SLOW_ROUND_TRIP_MS),
+        ],
+        routing_config: Some(routing_toml(SITES.len(), SITES.len())),
+        ..DevOptions::default()
+    };
+    let meter = Arc::new(Meter::start(&env, options).await?);
     let sites = vec![meter.site("fra")?, meter.site("sha")?];
     let habits = Habits { timing: TIMING, ..Habits::PROMPT };
     let office = Office::new(Ledger::new(0), Random::from_seed(2), sites, habits, None)?;
@@ -207,7 +228,7 @@ impl Bench {
             calls.latencies.into_iter().map(|(method, calls)| (method, calls.len() as u64));
         let rpcs_by_method = Tally::from_iter(counted);
         let cost = Cost {
-            round_trips: waited.div_duration_f64(ROUND_TRIP).round() as u64,
+            round_trips: round_trips(waited),
             entries: entries_by_cause.values().sum(),
             quorum_reads: quorum_reads_by_cause.values().sum(),
             rpcs: rpcs_by_method.values().sum(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use acd::command::Command;
 use anyhow::Context as _;
 use platform::Env;
+use ports::CONTROL_GROUP;
 use server::Node;
 use server::dev::{DevCluster, DevOptions, SITES, dev};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,13 +15,9 @@ use types::ids::CellId;
 use workload::env::dial_over;
 use workload::office::Site;
 
-use crate::company::cluster::routing_toml;
-
-/// The round-trip time between the two sites at which agents work.
+/// The round-trip time between two sites, in which waits are counted.
 pub const ROUND_TRIP: Duration = Duration::from_millis(ROUND_TRIP_MS);
-const ROUND_TRIP_MS: u64 = 200;
-/// The round-trip time to the third site, which must make no difference to them.
-const SLOW_ROUND_TRIP_MS: u64 = 600;
+pub const ROUND_TRIP_MS: u64 = 200;
 /// How long the cells may take to start, and their leaders to move to their own sites.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timer that samples the wallboard every 15 seconds.
@@ -41,7 +38,18 @@ pub struct Meter {
 pub struct Reading {
     /// The end of each cell's log.
     logs: Vec<(CellId, u64)>,
+    control_log: u64,
     quorum_reads: Tally,
+}
+
+/// Converts a wait to the nearest number of round trips.
+pub fn round_trips(waited: Duration) -> u64 {
+    waited.div_duration_f64(ROUND_TRIP).round() as u64
+}
+
+/// Returns the position of a site's node.
+fn index_of(site: &str) -> anyhow::Result<usize> {
+    SITES.iter().position(|(name, _)| *name == site).context("unknown site")
 }
 
 /// Names a log entry by its command, and by the kinds of the records that it writes.
@@ -58,19 +66,8 @@ fn describe(command: &Command) -> String {
 
 impl Meter {
     /// Starts the nodes, and waits until each leads its own site's cell.
-    pub async fn start(env: &Env) -> anyhow::Result<Self> {
-        let options = DevOptions {
-            port: 0,
-            wan: true,
-            round_trips: [
-                ("sha", "fra", ROUND_TRIP_MS),
-                ("sha", "iad", SLOW_ROUND_TRIP_MS),
-                ("fra", "iad", SLOW_ROUND_TRIP_MS),
-            ],
-            one_cell: false,
-            routing_config: Some(routing_toml(SITES.len(), SITES.len())),
-            ..DevOptions::default()
-        };
+    pub async fn start(env: &Env, options: DevOptions) -> anyhow::Result<Self> {
+        let options = DevOptions { port: 0, wan: true, one_cell: false, ..options };
         let dev = dev(env.clone(), options).await?;
         let settled = async {
             dev.all_cells_running().await;
@@ -84,7 +81,7 @@ impl Meter {
 
     /// Returns the site with this name.
     pub fn site(&self, name: &str) -> anyhow::Result<Site> {
-        let index = SITES.iter().position(|(site, _)| *site == name).context("unknown site")?;
+        let index = index_of(name)?;
         Ok(Site {
             name: name.to_owned(),
             executor: self.env.edge.clone(),
@@ -92,6 +89,15 @@ impl Meter {
             addresses: vec![self.dev.api_addresses().swap_remove(index)],
             own_address: 0,
         })
+    }
+
+    /// Returns true if a site's node leads the control group and the default cell.
+    pub fn leads_control_and_default_cell(&self, site: &str) -> anyhow::Result<bool> {
+        let inspector = self.dev.nodes()[index_of(site)?].inspector();
+        let default_cell = inspector.control().buckets.default_cell.context("no default cell")?;
+        let leads =
+            |group| inspector.leadership(group).is_some_and(|leadership| leadership.is_self);
+        Ok(leads(CONTROL_GROUP) && leads(default_cell.0))
     }
 
     /// Reads the counters.
@@ -106,7 +112,7 @@ impl Meter {
                 *quorum_reads.entry(cause.to_owned()).or_default() += count;
             }
         }
-        Ok(Reading { logs, quorum_reads })
+        Ok(Reading { logs, control_log: inspector.last_log(CONTROL_GROUP), quorum_reads })
     }
 
     async fn metrics(&self, node: &Node) -> anyhow::Result<String> {
@@ -125,6 +131,11 @@ impl Meter {
             commands.extend(inspector.commands(*cell, end + 1, usize::MAX).await);
         }
         commands
+    }
+
+    /// Returns the number of the control group's log entries since a reading.
+    pub fn control_entries_since(&self, before: &Reading) -> u64 {
+        self.dev.nodes()[0].inspector().last_log(CONTROL_GROUP).saturating_sub(before.control_log)
     }
 
     /// Returns the number of tickets that were written since a reading.
