@@ -54,6 +54,25 @@ async fn counts_of_a_thousand_streams_follow_a_change_within_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn personal_view_counts_a_ticket_only_for_the_user_whom_it_names() {
+    let node = Node::start();
+    let mut watches = [node.watch(GRACE).await, node.watch(FELIX).await];
+    let assign = |ticket: &mut Ticket| ticket.assignee = GRACE.to_owned();
+    let follow = |ticket: &mut Ticket| ticket.followers = vec![GRACE.to_owned()];
+
+    node.put(1, [ticket(1, TRAVEL, assign)]).await;
+    join_all(watches.iter_mut().map(|watch| watch.read(3))).await;
+    node.put(1, [ticket(2, TRAVEL, follow)]).await;
+    join_all(watches.iter_mut().map(|watch| watch.read(3))).await;
+    node.put(1, [mention(2, GRACE)]).await;
+    join_all(watches.iter_mut().map(|watch| watch.read(3))).await;
+
+    let views = ["mine", "following", "mentions", "all"];
+    let counts = watches.map(|watch| views.map(|view_id| count(&watch, view_id).0));
+    assert_eq!(counts, [[1, 1, 1, 2], [0, 0, 0, 2]]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_view_has_an_exact_count_again_once_it_has_shrunk() {
     let node = Node::start();
     node.put(1, (0..400).map(|number| ticket(number, TRAVEL, |_| {}))).await;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Inbox;
 use super::changes::POLL_WAIT;
 use super::watcher::TICK_INTERVAL;
+use crate::inbox::streams::placements::Placements;
 use crate::inbox::streams::subscriber::{Change, Subscriber};
 use crate::inbox::streams::view_counts::CountState;
 use crate::stored::replica_query::Kind;
@@ -115,8 +116,9 @@ impl Follower {
         self.inbox.recent.lock().extend(&tickets, Instant::now());
         self.inbox.viewer_changes.lock().extend(&changes.topics);
         let publish = move || {
+            let mut placements = Placements::new(&tickets);
             for subscriber in subscribers {
-                subscriber.add_tickets(cell, &tickets);
+                subscriber.add_tickets(cell, &mut placements);
                 subscriber.add_topics(&changes.topics);
                 if changes.is_incomplete {
                     subscriber.invalidate();

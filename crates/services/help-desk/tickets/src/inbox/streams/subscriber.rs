@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::inbox::streams::focus::{Focus, RecentChanges};
+use crate::inbox::streams::placements::{BeforeAndAfter, Placements};
 use crate::inbox::streams::presence::{OpenTicket, Viewers};
 use crate::inbox::streams::topics::{self, ViewerChanges};
 use crate::inbox::streams::view_counts::ViewCounter;
@@ -63,6 +64,12 @@ impl Version {
     pub fn is_in(&self, view: &Criteria<'_>) -> bool {
         (!view.filter.mentioned || self.mentioned.contains(&view.user)) && view.passes(&self.ticket)
     }
+
+    /// Returns the users on whom [`Self::is_in`] depends. It is the same for all other callers.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        let others = self.ticket.followers.iter().chain(&self.mentioned);
+        others.chain([&self.ticket.assignee]).map(String::as_str)
+    }
 }
 
 /// A changed ticket, which all subscribers share.
@@ -91,6 +98,13 @@ impl Change {
     /// Returns the ticket after the change and before it, as far as it existed.
     pub fn versions(&self) -> impl Iterator<Item = &Version> {
         self.current.iter().chain(&self.previous)
+    }
+
+    /// Applies a test to the ticket before and after the change.
+    pub fn test(&self, mut holds: impl FnMut(&Version) -> bool) -> BeforeAndAfter {
+        let before = self.previous.as_ref().is_some_and(&mut holds);
+        let after = self.current.as_ref().is_some_and(&mut holds);
+        BeforeAndAfter { before, after }
     }
 
     /// Returns true if the caller takes part in the ticket, or did before this change.
@@ -312,24 +326,28 @@ impl Subscriber {
     }
 
     /// Counts the changed tickets of a cell, and adds those that the client shows.
-    pub fn add_tickets(&self, cell: u32, changes: &[Arc<Change>]) {
+    pub fn add_tickets(&self, cell: u32, placements: &mut Placements<'_>) {
+        let changes = placements.changes();
         if changes.is_empty() {
             return;
         }
+
         let mut state = self.state.lock();
         let policy = state.policy.clone();
+        let mut is_visible = Vec::with_capacity(changes.len());
+        for change in changes {
+            let may_see = |version: &Version| state.visible(&self.caller, Some(version)).is_some();
+            is_visible.push(change.test(may_see));
+        }
+        let in_views = placements.in_views(&policy, &self.caller, state.counter.views());
+        state.counter.apply(cell, &in_views, &is_visible);
+
         let shown = state.focus.clone();
         let focus = Focus::new(&policy, &self.caller, state.counter.views(), shown.as_deref());
-        let views = state.counter.criteria(&policy, &self.caller);
         let mut has_updates = false;
-        for change in changes {
-            let previous = state.visible(&self.caller, change.previous.as_ref());
-            let current = state.visible(&self.caller, change.current.as_ref());
-            if previous.is_none() && current.is_none() {
-                continue;
-            }
-            state.counter.apply(cell, &views, previous, current);
-            if focus.includes(change) || state.has_open(&change.ticket_id) {
+        for (change, is_visible) in changes.iter().zip(is_visible) {
+            let may_learn = is_visible.before || is_visible.after;
+            if may_learn && (focus.includes(change) || state.has_open(&change.ticket_id)) {
                 has_updates |= state.add(&self.caller, change);
             }
         }

@@ -8,17 +8,15 @@
 //! changes that arrive in the meantime are added to its result.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto_api::v1::Principal;
 use tokio::time::Instant;
 
-use crate::inbox::streams::subscriber::Version;
-use crate::model::policy::Policy;
+use crate::inbox::streams::placements::{BeforeAndAfter, Placement};
 use crate::stored::ViewCount;
 use crate::v1::{TicketFilter, TicketView, WatchInboxResponse};
 use crate::views::counts::{self, COUNT_MAX};
-use crate::views::criteria::Criteria;
 
 /// The age at which a change has a view counted again. Adjustments can drift, because the index omits
 /// a ticket for the earliest of its many participants.
@@ -128,29 +126,20 @@ impl ViewCounter {
         self.cells.values_mut().for_each(CellCounts::invalidate);
     }
 
-    /// Returns the criteria of the views for [`Self::apply`].
-    pub fn criteria<'a>(&self, policy: &'a Policy, caller: &'a Principal) -> Vec<Criteria<'a>> {
-        let filters = self.views.iter().map(|view| view.filter.clone().unwrap_or_default());
-        filters.map(|filter| Criteria::new(policy, caller, filter)).collect()
-    }
-
-    /// Adjusts the counts for one change. A version is absent if the caller may not see it.
-    pub fn apply(
-        &mut self,
-        cell: u32,
-        views: &[Criteria<'_>],
-        previous: Option<&Version>,
-        current: Option<&Version>,
-    ) {
+    /// Adjusts the counts for a batch of changes. `in_views` has a placement for each view, and
+    /// `is_visible` says for each change whether the caller may see the ticket.
+    pub fn apply(&mut self, cell: u32, in_views: &[Arc<Placement>], is_visible: &[BeforeAndAfter]) {
         let Some(cell) = self.cells.get_mut(&cell) else { return };
-        for (view, count) in views.iter().zip(&mut cell.counts) {
-            let was_in_view = previous.is_some_and(|version| version.is_in(view));
-            let is_in_view = current.is_some_and(|version| version.is_in(view));
-            if (was_in_view || is_in_view) && view.is_search() {
-                // Only the search index knows whether the ticket has the words.
-                count.counted_at = None;
-            } else if was_in_view != is_in_view {
-                count.adjust(if is_in_view { 1 } else { -1 });
+        for (placement, count) in in_views.iter().zip(&mut cell.counts) {
+            for (is_in_view, is_visible) in placement.is_in_view.iter().zip(is_visible) {
+                let was_counted = is_in_view.before && is_visible.before;
+                let is_counted = is_in_view.after && is_visible.after;
+                if (was_counted || is_counted) && placement.is_search {
+                    // Only the search index knows whether the ticket has the words.
+                    count.counted_at = None;
+                } else if was_counted != is_counted {
+                    count.adjust(if is_counted { 1 } else { -1 });
+                }
             }
         }
         cell.note_outdated();
