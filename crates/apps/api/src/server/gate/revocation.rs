@@ -117,11 +117,14 @@ async fn expired(edge: &Edge, expires_wall_ms: u64) {
     if expires_wall_ms == 0 {
         return std::future::pending().await;
     }
-    let remaining_ms = || expires_wall_ms.saturating_sub(edge.clock().now_ms());
+
     loop {
-        let wait_ms = remaining_ms().clamp(EXPIRY_CHECK_MS_MIN, EXPIRY_CHECK_MS_MAX);
+        // All streams check at the same moments, so that they wake the thread once.
+        let now_ms = edge.clock().now_ms();
+        let check_ms = expires_wall_ms.min((now_ms + 1).next_multiple_of(EXPIRY_CHECK_MS_MAX));
+        let wait_ms = check_ms.saturating_sub(now_ms).max(EXPIRY_CHECK_MS_MIN);
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        if remaining_ms() == 0 {
+        if edge.clock().now_ms() >= expires_wall_ms {
             return;
         }
     }
