@@ -7,13 +7,12 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use cell::requests::record_calls::Attachment;
 use cluster::cells::CellHost;
 use ports::requests::access::staff_mailbox;
-use ports::requests::errors::{self, RefusalExt as _, refusal};
+use ports::requests::errors;
 use ports::requests::methods::{Handlers, Target};
 use ports::requests::{limits, validate};
-use ports::{CallResult, LeaderClient, OpenedStream, ReadError};
+use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::*;
 use proto_internal::raft::v1::{
     AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest,
@@ -99,7 +98,7 @@ fn declare_configuration(handlers: &mut Handlers<ControlHandler>) {
     );
     handlers.routed::<GetRoutingConfigRequest>(
         |_| Ok(Target::Control),
-        |control, request, _| Box::pin(control.get_routing_config(request)),
+        |control, request, call| Box::pin(control.get_routing_config(request, call)),
     );
     handlers.routed::<ListRoutingConfigsRequest>(
         |_| Ok(Target::Control),
@@ -199,11 +198,10 @@ fn deadline(call: &ForwardCall) -> Instant {
 #[dyn_async::dyn_async]
 impl LeaderClient for ControlHandler {
     async fn call(&self, call: ForwardCall) -> CallResult {
-        let handler = Self {
-            proposer: self.proposer.with_attachment(Attachment::of(&call)?),
-            ..self.clone()
-        };
+        let handler = Self { proposer: self.proposer.for_call(&call)?, ..self.clone() };
         let result = HANDLERS.call(&handler, &call).await;
+        handler.proposer.confirm_reads().await?;
+
         ports::Scope::observe(ports::CONTROL_GROUP, self.proposer.state().records().revision());
         result
     }
@@ -214,23 +212,12 @@ impl LeaderClient for ControlHandler {
 }
 
 impl ControlHandler {
-    pub(super) async fn read_barrier(&self) -> Result<(), Refusal> {
-        match self.proposer.group().linearize().await {
-            Ok(_) => Ok(()),
-            Err(ReadError::NotLeader { leader }) => Err(errors::not_leader(leader)),
-            Err(ReadError::QuorumLost) => {
-                Err(refusal(ErrorReason::QuorumLost, "the control group cannot reach a quorum")
-                    .retry(1_000))
-            }
-            Err(ReadError::Stopped { .. }) => Err(errors::not_leader(None)),
-        }
-    }
-
     async fn get_routing_config(
         &self,
         request: &GetRoutingConfigRequest,
+        call: &ForwardCall,
     ) -> Result<GetRoutingConfigResponse, Refusal> {
-        self.read_barrier().await?;
+        self.proposer.read_barrier().await?;
         let state = self.proposer.state().latest();
         let found = match request.version {
             0 => state.routing_configs.last(),
@@ -241,13 +228,15 @@ impl ControlHandler {
                 version: stored.version.0,
                 toml: encoding::routing_config_text(stored),
             }),
+            // The replica may lag, so the leader decides that a version does not exist.
+            None if call.is_replica_read => Err(errors::not_leader(None)),
             None if request.version == 0 => Ok(GetRoutingConfigResponse::default()),
             None => Err(errors::field_invalid("version", "is not in the retained version history")),
         }
     }
 
     async fn join(&self, request: &JoinRequest) -> Result<JoinResponse, Refusal> {
-        self.read_barrier().await?;
+        self.proposer.read_barrier().await?;
         let state = self.proposer.state().latest();
         let cluster = state.cluster.clone();
         let cluster = cluster.ok_or_else(|| errors::forming("the cluster"))?;
@@ -316,9 +305,9 @@ impl ControlHandler {
         call: &ForwardCall,
     ) -> Result<ApplyRoutingConfigResponse, Refusal> {
         let deadline = deadline(call);
-        self.read_barrier().await?;
+        let state = self.proposer.state_for_command().await?;
         let super::operations::rename::Renamed { state, text: source, former_sites } =
-            super::operations::rename::prepare(self.proposer.state().latest(), &request, call)?;
+            super::operations::rename::prepare(state, &request, call)?;
         let current = state.routing_configs.last().cloned();
         let version = current.as_ref().map_or(0, |stored| stored.version.0);
         // A stale request is refused below, or is a retry that gets its first result.

@@ -26,7 +26,7 @@ const MAX_CHANGES_LISTED: usize = 8;
 impl ControlHandler {
     /// Lists the retained routing configuration versions, newest first.
     pub(super) async fn versions(&self) -> Result<ListRoutingConfigsResponse, Refusal> {
-        self.read_barrier().await?;
+        self.proposer.read_barrier().await?;
         let state = self.proposer.state().latest();
         Ok(ListRoutingConfigsResponse {
             versions: versions(&state),
@@ -40,8 +40,7 @@ impl ControlHandler {
         request: RevertRoutingConfigRequest,
         call: &ForwardCall,
     ) -> Result<RevertRoutingConfigResponse, Refusal> {
-        self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let state = self.proposer.state_for_command().await?;
         let wanted =
             |stored: &&std::sync::Arc<StoredRoutingConfig>| stored.version.0 == request.to_version;
         let Some(stored) = state.routing_configs.iter().find(wanted) else {

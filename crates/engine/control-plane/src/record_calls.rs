@@ -26,7 +26,7 @@ pub(super) fn declare(handlers: &mut Handlers<ControlHandler>) {
 
 impl ControlHandler {
     async fn read_records(&self) -> Result<Records, Refusal> {
-        self.read_barrier().await?;
+        self.proposer.read_barrier().await?;
         Ok(self.proposer.state().records())
     }
 

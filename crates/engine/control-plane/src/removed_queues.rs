@@ -89,6 +89,7 @@ impl ControlHandler {
         }
 
         if errors.is_empty() && !request.dry_run {
+            self.proposer.confirm_reads().await?;
             tickets.set_successors(&successors).await?;
         }
         Ok(errors)

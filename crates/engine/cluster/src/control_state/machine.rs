@@ -64,15 +64,23 @@ pub fn control_machine(
 
 impl ControlMachine {
     fn publish_records(&self) {
-        let revision = self.control.records().revision();
         self.records.send_replace(self.control.records().clone());
+        self.publish_revision();
+    }
+
+    fn publish_revision(&self) {
+        let revision = self.control.records().revision();
         self.record_revision
             .send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 
     fn publish(&self) {
-        self.publish_records();
-        self.state.send_replace(Arc::new(self.control.state().clone()));
+        let state = Arc::new(self.control.state().clone());
+        self.records.send_replace(self.control.records().clone());
+        self.state.send_replace(state);
+        // A read that waits for a session's revision may go on to read the state.
+        self.publish_revision();
+
         let newest = self.control.routing_config();
         self.routing_config.send_if_modified(|current| {
             let changed = current.as_ref().map(|current| current.version)

@@ -19,8 +19,7 @@ impl ControlHandler {
         &self,
         request: &AbandonCellRequest,
     ) -> Result<AbandonCellResponse, Refusal> {
-        self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let state = self.proposer.state_for_command().await?;
         let id = find_cell(&state, &request.cell)?;
         if let Some(cell) = state.cells.get(&id) {
             self.check_quorum_lost(&state, cell).await?;

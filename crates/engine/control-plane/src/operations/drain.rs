@@ -50,8 +50,7 @@ impl ControlHandler {
         &self,
         requested: Option<&api::DrainTarget>,
     ) -> Result<DrainTarget, Refusal> {
-        self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let state = self.proposer.state_for_command().await?;
         match requested.and_then(|requested| requested.target.as_ref()) {
             Some(api::drain_target::Target::Node(name)) => {
                 find_node(&state, name).map(DrainTarget::Node)

@@ -23,7 +23,7 @@ use crate::handler::{ControlHandler, author_or_default};
 
 impl ControlHandler {
     pub(crate) async fn layout(&self) -> Result<GetLayoutResponse, Refusal> {
-        self.read_barrier().await?;
+        self.proposer.read_barrier().await?;
         let state = self.proposer.state().latest();
         let after = with_staged(&state);
         let layouts = &state.layouts;
@@ -50,8 +50,7 @@ impl ControlHandler {
         &self,
         request: &StageLayoutRequest,
     ) -> Result<StageLayoutResponse, Refusal> {
-        self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let state = self.proposer.state_for_command().await?;
         let change = match &request.change {
             Some(Change::Assign(votes)) => LayoutChange::Assign {
                 cell: cell(&state, &votes.cell)?,

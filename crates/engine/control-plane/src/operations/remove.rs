@@ -26,8 +26,7 @@ impl ControlHandler {
         &self,
         request: &RemoveNodeRequest,
     ) -> Result<RemoveNodeResponse, Refusal> {
-        self.read_barrier().await?;
-        let before = self.proposer.state().latest();
+        let before = self.proposer.state_for_command().await?;
         let node = find_node(&before, &request.node)?;
         let successor = match request.successor.as_str() {
             "" => None,

@@ -26,8 +26,7 @@ impl ControlHandler {
         &self,
         request: &ReplaceSiteRequest,
     ) -> Result<ReplaceSiteResponse, Refusal> {
-        self.read_barrier().await?;
-        let before = self.proposer.state().latest();
+        let before = self.proposer.state_for_command().await?;
         let lost = site(&before, &request.site)?;
         let successor = match request.successor.as_str() {
             "" => lost.clone(),

@@ -35,8 +35,7 @@ impl ControlHandler {
         &self,
         request: &RetireSiteRequest,
     ) -> Result<RetireSiteResponse, Refusal> {
-        self.read_barrier().await?;
-        let state = self.proposer.state().latest();
+        let state = self.proposer.state_for_command().await?;
         let id = RequestId::new(&request.request_id);
         let id = id.map_err(convert::invalid_field("request_id"))?;
         let by = StaffId::new(author_or_default(&request.requested_by));

@@ -18,7 +18,7 @@ pub(crate) fn declare(handlers: &mut Handlers<ControlHandler>) {
         |_| Ok(Target::Control),
         |control, _, _| {
             Box::pin(async move {
-                control.read_barrier().await?;
+                control.proposer.read_barrier().await?;
                 Ok(describe(&control.proposer.state().latest()))
             })
         },
@@ -61,8 +61,7 @@ fn describe(state: &ControlState) -> GetUpgradeResponse {
 }
 
 async fn finalize(control: &ControlHandler) -> Result<FinalizeUpgradeResponse, Refusal> {
-    control.read_barrier().await?;
-    let state = control.proposer.state().latest();
+    let state = control.proposer.state_for_command().await?;
     let supported = active_nodes(&state).map(|node| node.machine_version);
     let version = supported.fold(state.cluster_version, Ord::max);
     let outdated = active_nodes(&state).filter(|node| node.machine_version < version);
@@ -72,9 +71,6 @@ async fn finalize(control: &ControlHandler) -> Result<FinalizeUpgradeResponse, R
         let message = format!("upgrade or remove these nodes before finalizing: {names}");
         return Err(refusal(ErrorReason::WrongState, message));
     }
-    if version > state.cluster_version {
-        let command = ControlCommand::FinalizeUpgrade(version);
-        control.submit(command).await?;
-    }
+    control.submit(ControlCommand::FinalizeUpgrade(version)).await?;
     Ok(FinalizeUpgradeResponse { machine_version: version.0 })
 }
