@@ -36,11 +36,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
-use ports::requests::errors::{internal, outcome_unknown, reason_text, stream_protocol};
+use ports::requests::errors::{internal, not_leader, outcome_unknown, reason_text, stream_protocol};
 use ports::requests::limits;
 use ports::requests::methods::Handlers;
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream, Scope};
-use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
+use proto_api::v1::{ErrorReason, Refusal, agent_session_request, stream_conversation_request};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
 use tokio::time::timeout;
 use types::ids::{CellId, NodeId};
@@ -109,6 +109,7 @@ pub struct LeaderHandler {
     services: Option<ServicesSlot>,
     control_records: Option<intake::bots::ControlRecords>,
     local_replicas: Option<cross_cell::former_cells::LocalReplicas>,
+    quorum_contact: Option<cross_cell::follower_reports::QuorumContact>,
     /// The transaction of the call that is being handled.
     attachment: Attachment,
 }
@@ -127,6 +128,7 @@ impl LeaderHandler {
             services: None,
             control_records: None,
             local_replicas: None,
+            quorum_contact: None,
             positions: Arc::default(),
             admissions: Arc::new(Admissions::new(AnonymousLimits::default())),
             waiting_txns: Arc::default(),
@@ -141,11 +143,7 @@ impl LeaderHandler {
     /// Returns a statistics source backed by this node's replica. `name` is the cell's display
     /// name.
     pub fn local_stats(&self, name: &str) -> LocalStats {
-        LocalStats {
-            cell_name: name.to_owned(),
-            view: self.handle.view(),
-            positions: self.positions.clone(),
-        }
+        LocalStats { cell_name: name.to_owned(), view: self.handle.view(), handler: self.clone() }
     }
 
     /// Returns the source of the wait estimates that the cell's customers currently see.
@@ -197,8 +195,15 @@ impl LeaderHandler {
         if call.is_for_service() {
             return leader.call_service(call).await;
         }
-        leader.authorize_staff_call(call).await?;
-        HANDLERS.call(&leader, call).await
+
+        let leader = leader.authorize_staff_call(call).await?;
+        match HANDLERS.call(&leader, call).await {
+            // A replica may not have adopted the latest routing configuration, so the leader decides.
+            Err(refused) if call.is_replica_read && is_not_configured(&refused) => {
+                Err(not_leader(None))
+            }
+            result => result,
+        }
     }
 
     /// Returns the handler with a call's transaction, its trace, its term and its way of reading.
@@ -217,6 +222,10 @@ impl LeaderHandler {
         }
         Ok(leader)
     }
+}
+
+fn is_not_configured(refused: &Refusal) -> bool {
+    matches!(refused.reason(), ErrorReason::QueueNotFound | ErrorReason::AgentNotFound)
 }
 
 #[dyn_async::dyn_async]

@@ -1,7 +1,7 @@
 //! The parts of `SupervisorService` that run on the edge, most of which involve every cell.
 //!
-//! List calls query every cell and merge the results. They are linearizable and report the cells
-//! that did not respond. Per-cell listings are in `cell::handlers`.
+//! List calls query every cell and merge the results. They report the cells that did not
+//! respond. Per-cell listings are in `cell::handlers`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -18,7 +18,6 @@ use ports::requests::methods::{Method, MethodTable, StreamHandler};
 use proto_api::rpc::Rpc as _;
 use proto_api::session::SESSION_HEADER;
 use proto_api::v1::{CloseRequest, SendRequest, WatchRealtimeStatsRequest};
-use proto_internal::is_service_method;
 use tonic::body::Body;
 use tonic::codec::Codec;
 use tonic::codegen::http;
@@ -43,9 +42,7 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
     let rpcs = methods.schemas().flat_map(|schema| schema.rpcs);
     let linearizable = BTreeSet::from_iter(rpcs.filter(|rpc| rpc.linearizable).map(|rpc| rpc.path));
     for method in methods.iter() {
-        let reads_replicas = method.read_only
-            && is_service_method(method.path)
-            && !linearizable.contains(method.path);
+        let reads_replicas = method.read_only && !linearizable.contains(method.path);
         let service = Unary { edge: edge.clone(), method: method.clone(), reads_replicas };
         router = route(router, method.path, service, |service, request| {
             let mut server = server(RawBytes, &request);

@@ -234,11 +234,6 @@ impl CellHandle {
         Self { reads_replica: true, ..self.clone() }
     }
 
-    /// Returns true if this handle reads a replica that is not the leader's.
-    pub fn reads_follower(&self) -> bool {
-        self.reads_replica && !self.is_serving()
-    }
-
     /// Returns a handle whose actions on a conversation fail with [`CellActionError::Overtaken`] if
     /// a customer's message follows the item `read_sequence`, or if another action is in flight.
     #[must_use]

@@ -5,6 +5,7 @@
 //! hint. `router` sends these requests, and `acd::cross_cell` defines how one cell uses another
 //! cell's agent.
 
+pub(crate) mod follower_reports;
 pub(crate) mod former_cells;
 pub(crate) mod locator;
 mod migration;

@@ -226,24 +226,10 @@ fn without_retired_sites(
     RealtimeStats { sites: cell::handlers::convert::merge_sites(stats.sites), ..stats }
 }
 
-/// Tells the local followers about the other cells' agents and customers, for their wait estimates.
-fn share_reports(local: &[Arc<LocalCell>]) {
-    for source in local {
-        let report = std::cell::LazyCell::new(|| source.realtime_stats.report());
-        for other in
-            local.iter().filter(|it| it.id != source.id && !it.realtime_stats.view.is_serving())
-        {
-            other.realtime_stats.record_report(source.id, (*report).clone());
-        }
-    }
-}
-
 #[dyn_async::dyn_async]
 impl cell::handlers::StatsSource for NodeRealtimeStats {
     async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
         let local = self.local();
-        share_reports(&local);
-
         let counting = self.cells_with_voters().into_iter().map(|(id, name, members)| {
             let here = local.iter().find(|cell| cell.id == id);
             let here = here.map(|cell| cell.realtime_stats.cell_stats(detail));

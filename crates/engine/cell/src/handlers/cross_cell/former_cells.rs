@@ -26,7 +26,7 @@ impl LeaderHandler {
         Self { local_replicas: Some(replicas), ..self }
     }
 
-    fn local_replica(&self, cell: CellId) -> Option<CellHandle> {
+    pub(super) fn local_replica(&self, cell: CellId) -> Option<CellHandle> {
         self.local_replicas.as_ref().and_then(|replicas| replicas(cell))
     }
 

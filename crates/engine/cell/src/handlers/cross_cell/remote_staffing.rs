@@ -8,8 +8,11 @@ use std::time::Duration;
 use acd::command::Open;
 use acd::conversation::Conversation;
 use codec::routing_config::residency_to_wire;
+use ports::Scope;
 use proto_api::v1::CellAvailability;
 use proto_internal::raft::v1::{CellLoad, CellLoadRequest, WorkKind};
+use router::ewt_estimator::QueuePart;
+use router::reports::answer_load_query;
 use tokio::time::timeout;
 use types::ids::CellId;
 
@@ -23,10 +26,12 @@ impl LeaderHandler {
     /// Returns true if another cell has an agent on duty who may serve the customer of `open`.
     pub(crate) fn is_staffed_elsewhere(&self, open: &Open) -> bool {
         self.read_local(|state| {
-            let residency = state.residency_of(&open.account);
-            state.queue_for(open).is_some_and(|queue| {
-                let mut estimator = self.positions.estimator();
-                estimator.is_staffed_elsewhere(&state, state.now(), &queue, residency)
+            let config = state.routing_config();
+            let account = config.and_then(|config| config.channel_accounts.get(&open.account));
+            account.zip(state.queue_for(open)).is_some_and(|(account, queue)| {
+                let (channel, residency) = (&account.channel, &account.residency);
+                let part = QueuePart { queue: &queue, channel, residency };
+                self.positions.estimator().is_staffed_elsewhere(&state, state.now(), part)
             })
         })
     }
@@ -59,7 +64,10 @@ impl LeaderHandler {
         };
         let kind = &kind;
         let queries = peers.cells_except(self.cell).map(|cell| async move {
-            let load = peers.query_load(cell, kind).await;
+            let load = match self.replica_load(cell, kind) {
+                Some(load) => Some(load),
+                None => peers.query_load(cell, kind).await,
+            };
             let responded = load.is_some();
             let load = load.unwrap_or_default();
             CellAvailability {
@@ -72,20 +80,35 @@ impl LeaderHandler {
         });
         futures::future::join_all(queries).await
     }
+
+    /// Reads a cell's load from this node's replica, if the caller has a session and so accepts that.
+    /// A silent cell is queried instead, which shows that it does not respond.
+    fn replica_load(&self, cell: CellId, kind: &WorkKind) -> Option<CellLoad> {
+        Scope::current()?.session()?;
+        let replica = self.local_replica(cell).filter(|_| self.is_working(cell))?;
+
+        let (view, query) = (replica.view(), load_query(kind));
+        let answer =
+            view.with(|cell, _| answer_load_query(cell.state(), &query, view.now_with_state(cell)));
+        answer?.loads.into_iter().next()
+    }
+}
+
+fn load_query(kind: &WorkKind) -> CellLoadRequest {
+    CellLoadRequest { kinds: vec![kind.clone()], ..CellLoadRequest::default() }
 }
 
 impl PeerCells {
     /// Returns all running cells except `own`.
-    fn cells_except(&self, own: CellId) -> impl Iterator<Item = CellId> {
+    pub(super) fn cells_except(&self, own: CellId) -> impl Iterator<Item = CellId> {
         let cells = self.locator.cells().into_iter();
         cells.filter(move |cell| *cell != own)
     }
 
     /// Queries a cell's load for one kind of work. Returns `None` if the call fails or times out.
     async fn query_load(&self, cell: CellId, kind: &WorkKind) -> Option<CellLoad> {
-        let queries = CellLoadRequest { kinds: vec![kind.clone()], ..CellLoadRequest::default() };
         let cell = PeerCall { timeout_ms: QUERY_TIMEOUT_MS, ..PeerCall::cell(cell) };
-        let pending = self.call(cell, queries);
+        let pending = self.call(cell, load_query(kind));
         let answer = timeout(Duration::from_millis(QUERY_TIMEOUT_MS), pending).await;
         match answer {
             Ok(Ok(result)) => result.loads.into_iter().next(),

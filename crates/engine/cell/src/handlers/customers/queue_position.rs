@@ -54,6 +54,8 @@ pub(crate) struct QueuePositions {
     /// Locked after `quotes`, if both are needed.
     estimator: Mutex<EwtEstimator>,
     accuracy: Arc<EwtAccuracy>,
+    /// When a follower last gave the estimator the reports of all other cells. Locked first.
+    pub(crate) learned_at: parking_lot::Mutex<Option<tokio::time::Instant>>,
 }
 
 /// The first estimate that each waiting customer was given.
@@ -183,7 +185,7 @@ impl GivenQuote {
     }
 }
 
-fn is_in_line(found: &Conversation) -> bool {
+pub(crate) fn is_in_line(found: &Conversation) -> bool {
     found.is_waiting() && !found.is_behind_live_chats()
 }
 

@@ -1,6 +1,6 @@
 //! Reads pages of transcripts, for customers and for staff.
 //!
-//! Reads are linearizable and fall back to the archive.
+//! Any replica that is recent enough serves them, and they fall back to the archive.
 
 use acd::State;
 use acd::conversation::Conversation;
@@ -78,7 +78,7 @@ impl LeaderHandler {
         let end = start.after(&items, &[]);
         let has_more = end.sequence < found.last_sequence().0;
         Ok(GetTranscriptResponse {
-            conversation: Some(convert::customer_summary(self.summary(&found))),
+            conversation: Some(convert::customer_summary(self.current_summary(&found)?)),
             items: items.into_iter().map(convert::customer_item).collect(),
             next_page_token: end.token_if(has_more),
         })

@@ -4,6 +4,7 @@
 //! principal comes from another node and is not restricted. Listings filter their own rows with
 //! [`StaffScope`]. This module gathers the facts, and [`may_see`] decides.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 
 use acd::command::Command;
@@ -28,8 +29,9 @@ use tokio::sync::SetOnce;
 use types::ids::{AccountId, AgentId, ConversationId, NAME_BYTES_MAX};
 use types::routing_config::RoutingConfig;
 
+use super::interventions::caller;
 use crate::handlers::{LeaderHandler, convert};
-use crate::requests::acd_refusal;
+use crate::requests::{acd_refusal, action_error};
 
 /// The node's audit log, which is set once it has started. The cells start first. The reference is
 /// weak because the audit log writes to the cells.
@@ -102,6 +104,45 @@ fn check_reassignment(
     StaffScope::require(is_allowed, "the skills, teams and pools of other queues")
 }
 
+/// What must be checked before the handler of a call runs.
+enum ObjectCheck {
+    /// The agent must take part in the conversation.
+    Note { conversation: ConversationId, agent: String },
+    /// The caller must see the conversation.
+    Pick(String),
+    /// The caller must see the conversation, or have a grant.
+    Whisper(ConversationId),
+    /// A supervisor must stay within their sites and queues.
+    Limits,
+}
+
+impl ObjectCheck {
+    fn of(call: &ForwardCall) -> Result<Option<Self>, Refusal> {
+        let principal = call.principal.as_deref();
+        Ok(match call.method.as_str() {
+            AgentActionRequest::PATH if acts_as_self(principal) => {
+                let action = request::<AgentActionRequest>(call)?.action;
+                let Some(Action::Note(note)) = action.and_then(|action| action.request) else {
+                    return Ok(None);
+                };
+                let conversation = validate::conversation(&note.conversation_id)?;
+                Some(Self::Note { conversation, agent: note.agent })
+            }
+            PickConversationRequest::PATH => {
+                Some(Self::Pick(request::<PickConversationRequest>(call)?.conversation_id))
+            }
+            WhisperRequest::PATH => {
+                let id = request::<WhisperRequest>(call)?.conversation_id;
+                Some(Self::Whisper(validate::conversation(&id)?))
+            }
+            method if method.contains(".SupervisorService/") => {
+                (!StaffScope::of(principal).is_unlimited()).then_some(Self::Limits)
+            }
+            _ => None,
+        })
+    }
+}
+
 /// The objects that a supervisor's request names.
 #[derive(Default)]
 struct RequestTargets {
@@ -160,7 +201,6 @@ impl RequestTargets {
             | ListAgentsRequest::PATH
             | ListConversationsRequest::PATH
             | SearchArchiveRequest::PATH
-            | WhisperRequest::PATH
             | GetConversationRequest::PATH
             | ExplainConversationRequest::PATH
             | SupervisorServiceGetTranscriptRequest::PATH => {}
@@ -228,22 +268,45 @@ impl LeaderHandler {
         may_see(self.adopted_config().as_deref(), last_residency, setting, caller, &facts)
     }
 
-    /// Checks the objects that a staff user's request names, before its handler runs. A limited
-    /// supervisor is refused any `SupervisorService` method that has no rule.
-    pub(crate) async fn authorize_staff_call(&self, call: &ForwardCall) -> Result<(), Refusal> {
-        let principal = call.principal.as_deref();
-        if call.method == AgentActionRequest::PATH && acts_as_self(principal) {
-            let action = request::<AgentActionRequest>(call)?.action;
-            if let Some(Action::Note(note)) = action.and_then(|action| action.request) {
-                let id = validate::conversation(&note.conversation_id)?;
-                check_note_author(&note.agent, &*self.find(id).await?)?;
+    /// Checks the objects that a staff user's request names, and returns the handler that may run it.
+    ///
+    /// A write is checked without a barrier, and can then commit only in the term in which it was
+    /// checked. A refusal has no commit to confirm it, so the check is repeated with a barrier.
+    pub(crate) async fn authorize_staff_call(
+        &self,
+        call: &ForwardCall,
+    ) -> Result<Cow<'_, Self>, Refusal> {
+        let Some(check) = ObjectCheck::of(call)? else {
+            return Ok(Cow::Borrowed(self));
+        };
+        if call.read_only {
+            self.check_objects(&check, call).await?;
+            return Ok(Cow::Borrowed(self));
+        }
+
+        let term = self.handle.serving_term().map_err(|error| action_error(&error))?;
+        let leader = Self { handle: self.handle.in_term(term), ..self.clone() };
+        let unconfirmed = Self { handle: leader.handle.reading_replica(), ..self.clone() };
+        if unconfirmed.check_objects(&check, call).await.is_err() {
+            leader.check_objects(&check, call).await?;
+        }
+        Ok(Cow::Owned(leader))
+    }
+
+    async fn check_objects(&self, check: &ObjectCheck, call: &ForwardCall) -> Result<(), Refusal> {
+        match check {
+            ObjectCheck::Note { conversation, agent } => {
+                check_note_author(agent, &*self.find(*conversation).await?)
             }
-            return Ok(());
+            ObjectCheck::Pick(conversation) => self.authorize_pick(call, conversation).await,
+            ObjectCheck::Whisper(conversation) => self.authorize_whisper(call, *conversation).await,
+            ObjectCheck::Limits => self.check_limits(call).await,
         }
-        let scope = self.scope_of(call);
-        if scope.is_unlimited() || !call.method.contains(".SupervisorService/") {
-            return Ok(());
-        }
+    }
+
+    /// Refuses a limited supervisor what is outside their limits, and any method that has no rule.
+    async fn check_limits(&self, call: &ForwardCall) -> Result<(), Refusal> {
+        let (principal, scope) = (call.principal.as_deref(), self.scope_of(call));
         let Some(named) = RequestTargets::by(call)? else {
             return StaffScope::require(false, "this method");
         };
@@ -294,7 +357,7 @@ impl LeaderHandler {
     ///
     /// # Errors
     /// Returns `CONVERSATION_NOT_FOUND` if they may not.
-    pub(crate) async fn authorize_pick(&self, call: &ForwardCall, id: &str) -> Result<(), Refusal> {
+    async fn authorize_pick(&self, call: &ForwardCall, id: &str) -> Result<(), Refusal> {
         let caller = call.principal.as_deref();
         let Some(principal) = caller.filter(|principal| !sees_everything(principal)) else {
             return Ok(());
@@ -421,12 +484,14 @@ impl LeaderHandler {
     ///
     /// # Errors
     /// Returns `CONVERSATION_NOT_FOUND` if they may not.
-    pub(crate) fn authorize_whisper(
+    async fn authorize_whisper(
         &self,
-        principal: &Principal,
-        found: &Conversation,
+        call: &ForwardCall,
+        id: ConversationId,
     ) -> Result<(), Refusal> {
-        let facts = convert::request_facts(found);
+        let principal = caller(call)?;
+        let found = self.find(id).await?;
+        let facts = convert::request_facts(&found);
         let is_allowed = self.shows(principal, facts, false)
             || self.shows(principal, facts, self.has_grant(principal, found.id));
         is_allowed.then_some(()).ok_or_else(|| missing(found.id))

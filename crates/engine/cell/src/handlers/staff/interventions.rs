@@ -45,7 +45,7 @@ fn validate_barge(request: &BargeRequest) -> Result<ConversationId, Refusal> {
     validate::conversation(&request.conversation_id)
 }
 
-fn caller(call: &ForwardCall) -> Result<&Principal, Refusal> {
+pub(super) fn caller(call: &ForwardCall) -> Result<&Principal, Refusal> {
     let principal = call.principal.as_deref();
     principal.ok_or_else(|| permission_denied("this method needs a user or an API key"))
 }
@@ -63,11 +63,9 @@ impl LeaderHandler {
         call: &ForwardCall,
     ) -> Result<WhisperResponse, Refusal> {
         let principal = caller(call)?;
-        let found = self.find(validate_whisper(request)?).await?;
-        self.authorize_whisper(principal, &found)?;
         let author = self.as_colleague(principal);
         let note = Note {
-            conversation: found.id,
+            conversation: validate_whisper(request)?,
             request_id: validate::parse_request_id(&request.request_id)?,
             author: author.map_or_else(|| as_supervisor(principal), Ok)?,
             body: Body::plaintext(&request.text),

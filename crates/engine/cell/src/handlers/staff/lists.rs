@@ -1,6 +1,6 @@
 //! Read-only listings of one cell, for supervisors and agents.
 //!
-//! Reads are linearizable, except for a service's list of agents. They are paginated, with a capped
+//! Any replica that is recent enough for the caller serves them. They are paginated, with a capped
 //! page size. Each response includes the applied index that it reflects. `convert` builds the response
 //! messages.
 
@@ -25,7 +25,7 @@ use super::page_token::{PageCursor, limit_page_bytes};
 use crate::actors::archive_key;
 use crate::handlers::LeaderHandler;
 use crate::handlers::convert::{self, StateAt};
-use crate::handlers::customers::queue_position::QueuePositions;
+use crate::handlers::customers::queue_position::{QueuePositions, is_in_line};
 use crate::handlers::staff::access::missing;
 use crate::requests::{acd_refusal as refused_by_domain, action_error};
 
@@ -131,6 +131,7 @@ impl LeaderHandler {
     }
 
     pub(crate) async fn list_queues(&self) -> Result<ListQueuesResponse, Refusal> {
+        self.learn_of_other_cells()?;
         let mut found = self
             .read_linearizable(|state| ListQueuesResponse {
                 queues: convert::queue_views_worst_first(state, &self.positions),
@@ -150,6 +151,7 @@ impl LeaderHandler {
         request: &GetQueueRequest,
     ) -> Result<GetQueueResponse, Refusal> {
         let name = QueueId::new(&request.queue).map_err(|error| field_invalid("queue", error))?;
+        self.learn_of_other_cells()?;
         let mut found = self
             .read_linearizable(|state| {
                 let queue =
@@ -178,6 +180,7 @@ impl LeaderHandler {
         request: &GetAgentRequest,
     ) -> Result<GetAgentResponse, Refusal> {
         let name = convert::agent_name(&request.agent)?;
+        self.learn_of_other_cells()?;
         self.read_linearizable(|state| {
             let agent = convert::agent_summary(state, &name)
                 .ok_or_else(|| refused_by_domain(&Domain::AgentNotFound { agent: name.clone() }))?;
@@ -225,8 +228,11 @@ impl LeaderHandler {
             tokio::task::yield_now().await;
             view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
         }
+
+        if scan.has_position {
+            self.learn_of_other_cells()?;
+        }
         let mut page = self.read_local(|state| criteria.list(scan, state, &self.positions));
-        page.conversations.iter().try_for_each(|row| self.check_position(row))?;
         page.conversations.retain(|row| {
             row.state() != ConversationState::WrapUp
                 || validate::conversation(&row.conversation_id)
@@ -301,16 +307,10 @@ impl LeaderHandler {
         &self,
         found: &Conversation,
     ) -> Result<ConversationSummary, Refusal> {
-        let summary = self.summary(found);
-        self.check_position(&summary).map(|()| summary)
-    }
-
-    /// Refuses a queue position from a follower. Only the leader knows who waits in other cells.
-    fn check_position(&self, summary: &ConversationSummary) -> Result<(), Refusal> {
-        if summary.position > 0 && self.handle.reads_follower() {
-            return Err(ports::requests::errors::not_leader(None));
+        if is_in_line(found) {
+            self.learn_of_other_cells()?;
         }
-        Ok(())
+        Ok(self.summary(found))
     }
 
     pub(crate) async fn explain_conversation(
@@ -321,9 +321,9 @@ impl LeaderHandler {
         let id = validate::conversation(&request.conversation_id)?;
         let found = self.find(id).await?;
         self.authorize_staff_read(call, &found).await?;
+        let summary = self.current_summary(&found)?;
         let names = &|cell| self.cell_name(cell);
         let mut explained = self.read_local(|state| {
-            let summary = self.positions.summary(state, &found);
             let position = u64::from(summary.position);
             let mut explained = convert::explain_conversation(state, &found, summary, names);
             if explained.queue_depth > 0 {
@@ -456,7 +456,7 @@ impl ConversationFilter {
         if let Some((account, key)) = &self.customer {
             for found in state.customer_conversations(account, key) {
                 if self.is_match(found) {
-                    self.keep(sort_key(found), &mut scan.keys);
+                    self.keep(found, scan);
                 }
             }
             scan.finished = true;
@@ -469,7 +469,7 @@ impl ConversationFilter {
             for found in state.conversations_in_shard(scan.next_shard) {
                 looked += 1;
                 if self.is_match(found) {
-                    self.keep(sort_key(found), &mut scan.keys);
+                    self.keep(found, scan);
                 }
             }
             scan.next_shard += 1;
@@ -477,14 +477,16 @@ impl ConversationFilter {
         scan.finished = scan.next_shard == state.conversation_shard_count();
     }
 
-    /// Adds a sort key to the candidates for the page. Keeps only the lowest `size + 1` keys after
+    /// Adds a conversation to the candidates for the page. Keeps only the lowest `size + 1` keys after
     /// the previous page; the extra key shows whether another page follows.
-    fn keep(&self, sort_key: PageCursor, keys: &mut BTreeSet<PageCursor>) {
+    fn keep(&self, found: &Conversation, scan: &mut ListingScan) {
+        let (sort_key, keys) = (sort_key(found), &mut scan.keys);
         if self.after.is_some_and(|after| sort_key <= after) {
             return;
         }
         if keys.len() <= self.size || keys.last().is_some_and(|last| sort_key < *last) {
             keys.insert(sort_key);
+            scan.has_position |= is_in_line(found);
         }
         if keys.len() > self.size + 1 {
             keys.pop_last();
@@ -532,6 +534,8 @@ impl ConversationFilter {
 #[derive(Default)]
 struct ListingScan {
     keys: BTreeSet<PageCursor>,
+    /// True if a candidate waits in line.
+    has_position: bool,
     /// The number of shards of the cell's conversation table scanned so far.
     next_shard: usize,
     finished: bool,

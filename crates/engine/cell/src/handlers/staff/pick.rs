@@ -28,10 +28,7 @@ const RESERVATION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<PickConversationRequest>(|leader, request, call| {
-        Box::pin(async move {
-            leader.authorize_pick(call, &request.conversation_id).await?;
-            leader.pick(request, call).await
-        })
+        Box::pin(leader.pick(request, call))
     });
 }
 

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use acd::Cell;
 use ports::requests::StatsDetail;
 use proto_api::v1::RealtimeStats;
-use router::reports::CellReport;
 use tokio::sync::watch;
-use types::ids::{CellId, LogIndex};
+use types::ids::LogIndex;
 
 use crate::handlers::convert::StateAt;
-use crate::handlers::{EwtAccuracy, QueuePositions};
+use crate::handlers::{EwtAccuracy, LeaderHandler};
 
 /// Provides real-time statistics from a possibly stale cell replica, on this node if it has one and
 /// otherwise on another node.
@@ -39,7 +38,7 @@ pub struct LocalStats {
     /// Read access to the replica.
     pub view: crate::actors::ReplicaView,
     /// Provides wait estimates for the cell's queues.
-    pub(crate) positions: Arc<QueuePositions>,
+    pub(crate) handler: LeaderHandler,
 }
 
 impl LocalStats {
@@ -49,6 +48,9 @@ impl LocalStats {
     /// Agent rows cover all agents in the cell's routing configuration and must be merged with the
     /// rows from other cells.
     pub fn cell_stats(&self, detail: StatsDetail) -> RealtimeStats {
+        // Without a replica of every cell, the estimates count only those that this node has.
+        self.handler.learn_of_other_cells().ok();
+
         let read = |cell: &Cell, applied: LogIndex| {
             let moment = StateAt::new(cell.state(), self.view.now_with_state(cell));
             let agents = match detail {
@@ -59,7 +61,7 @@ impl LocalStats {
                 agents,
                 ..crate::handlers::convert::realtime_stats(
                     moment,
-                    &self.positions,
+                    &self.handler.positions,
                     &self.cell_name,
                     applied,
                 )
@@ -68,21 +70,10 @@ impl LocalStats {
         self.view.with(read)
     }
 
-    /// Returns what this replica's cell would report to the others.
-    pub fn report(&self) -> CellReport {
-        self.view.with(|cell, _| CellReport::read(cell.state(), self.view.now_with_state(cell)))
-    }
-
-    /// Gives a follower's wait estimates the report of another cell. A leader's router fetches them.
-    pub fn record_report(&self, cell: CellId, report: CellReport) {
-        let now = self.view.now();
-        self.positions.estimator().record_report(cell, now, report);
-    }
-
     /// Returns the accuracy counters for the wait estimates given to customers while this node led
     /// the cell.
     pub fn ewt_accuracy(&self) -> Arc<EwtAccuracy> {
-        self.positions.accuracy()
+        self.handler.positions.accuracy()
     }
 
     /// Returns the routing configuration that the cell has adopted, if any.
