@@ -6,6 +6,7 @@ use std::sync::Arc;
 use admin::cluster_keys::KeyHost as _;
 use api::Edge;
 use auth::Auth;
+use cell::handlers::StatsSource;
 use channels::Channels;
 use cluster::cells::CellHost;
 use cluster::control_state::RoutingConfigWatch;
@@ -18,9 +19,10 @@ use kit::{
 };
 use node::bootstrap::NodeError;
 use platform::outbound::proxy;
+use ports::requests::StatsDetail;
 use ports::requests::methods::MethodTable;
 use ports::{AuditLog, Authenticator};
-use proto_api::v1::Refusal;
+use proto_api::v1::{RealtimeStats, Refusal};
 use self_service::Knowledge;
 use tickets::Tickets;
 use web_console::{Console, LocalNode};
@@ -62,6 +64,22 @@ impl api::AddressForms for AccountForms {
         let spellings = self.0.spellings_of(account, given).await;
         spellings.into_iter().map(|spelling| spelling.customer).collect()
     }
+}
+
+/// Gives the wallboard the engine's statistics.
+struct EngineStats(Arc<dyn StatsSource>);
+
+#[dyn_async::dyn_async]
+impl reports::wallboard::LiveStats for EngineStats {
+    async fn totals(&self) -> Option<RealtimeStats> {
+        self.0.realtime_stats(StatsDetail::Totals).await
+    }
+}
+
+/// What the services can read of the engine without a call.
+pub(crate) struct EngineViews {
+    pub(crate) routing_config: RoutingConfigWatch,
+    pub(crate) stats: Arc<dyn StatsSource>,
 }
 
 fn auth_deps(
@@ -114,6 +132,7 @@ pub(crate) struct HelpDesk {
     pub(crate) tickets: Arc<Tickets>,
     widgets: Arc<Widgets>,
     knowledge: Arc<Knowledge>,
+    reporting: Arc<reports::Reporting>,
 }
 
 /// What the node gives to the services of [`HelpDesk`].
@@ -185,10 +204,11 @@ pub(crate) fn register_help_desk(
     };
     voice::register(context, registry, deps)?;
 
-    let deps = workforce::Deps { staff, tickets: tickets.clone(), reporting, regions };
+    let deps =
+        workforce::Deps { staff, tickets: tickets.clone(), reporting: reporting.clone(), regions };
     workforce::register(context, registry, deps);
 
-    Ok(HelpDesk { files, customers, channels, tickets, widgets, knowledge })
+    Ok(HelpDesk { files, customers, channels, tickets, widgets, knowledge, reporting })
 }
 
 pub(crate) fn migration_deps(
@@ -218,7 +238,7 @@ pub(crate) async fn start(
     replicas: Arc<LocalReplicas>,
     storage: Arc<LocalStorage>,
     node: LocalNode,
-    routing_config: RoutingConfigWatch,
+    engine: EngineViews,
     node_deps: &NodeDeps,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
@@ -238,9 +258,11 @@ pub(crate) async fn start(
         adapters,
         cells: replicas.clone(),
         placement: replicas.clone(),
-        routing_config,
+        routing_config: engine.routing_config,
     };
     let desk = register_help_desk(context, &mut registry, deps)?;
+    let live = Arc::new(EngineStats(engine.stats));
+    reports::wallboard::register(context, &mut registry, desk.reporting.clone(), live);
 
     let deps = auth_deps(context, &node, audit.clone(), keys.clone(), &desk);
     let auth = auth::register(context, &mut registry, deps).await?;

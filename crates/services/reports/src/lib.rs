@@ -42,10 +42,9 @@ pub struct Reports {
     pub regions: Arc<Regions>,
 }
 
-/// Adds the reports, the wallboard and the customer regions to a node.
+/// Adds the reports and the customer regions to a node. A running one also needs [`wallboard::register`].
 pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -> Reports {
     let reporting = reporting::register(context, registry, deps);
-    wallboard::register(context, registry, reporting.clone());
     let regions = regions::register(context, registry, reporting.clone());
     Reports { reporting, regions }
 }

@@ -29,22 +29,33 @@ mod service_test;
 use std::sync::Arc;
 
 use kit::{Registry, ServiceContext};
+use proto_api::v1::RealtimeStats;
 
 use crate::Reporting;
 
 kit::include_messages!("antiphon.wallboard", stored);
 
+/// What the engine knows about the present.
+#[dyn_async::dyn_async]
+pub trait LiveStats: Send + Sync + 'static {
+    /// Returns the totals of all cells, or `None` if no cell has any. It asks other nodes only about
+    /// the cells of which this node has no replica.
+    async fn totals(&self) -> Option<RealtimeStats>;
+}
+
 /// Adds the service to a node.
-pub(crate) fn register(
+pub fn register(
     context: &ServiceContext,
     registry: &mut Registry,
     reporting: Arc<Reporting>,
+    live: Arc<dyn LiveStats>,
 ) {
     registry.workers.push(Arc::new(sampler::SamplingScheduler));
     registry.jobs.push(Arc::new(sampler::Sampler {
         context: context.clone(),
         reporting: reporting.clone(),
+        live: live.clone(),
     }));
-    let service = handlers::Service::new(context.clone(), reporting);
+    let service = handlers::Service::new(context.clone(), reporting, live);
     registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }

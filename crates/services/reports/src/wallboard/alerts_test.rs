@@ -1,9 +1,7 @@
 //! Tests of the alert rule.
 
-use proto_api::v1::{
-    GetStatusResponse, NodeView, QueueStaffing, QueueView, RealtimeStats, ServiceLevel, SiteState,
-    SiteView,
-};
+use kit::ClusterNode;
+use proto_api::v1::{QueueStaffing, QueueView, RealtimeStats, ServiceLevel, SiteState, SiteView};
 
 use crate::wallboard::alerts::alerts;
 use crate::wallboard::figures::{Measured, board, current_stats};
@@ -89,8 +87,8 @@ fn queue_is_unstaffed_only_if_customers_wait_and_it_is_not_paused() {
 #[test]
 fn queue_is_unstaffed_if_its_ready_agents_may_not_serve_a_waiting_customer() {
     let in_eu = |has_ready_agent| {
-        let eu = proto_api::v1::ResidencyView { waiting: 1, has_ready_agent, ..Default::default() };
-        QueueView { residencies: vec![eu], ..queue(1, 1, 1) }
+        let eu = proto_api::v1::QueuePartView { waiting: 1, has_ready_agent, ..Default::default() };
+        QueueView { parts: vec![eu], ..queue(1, 1, 1) }
     };
     assert_eq!(kinds(in_eu(false), &defaults()), [AlertKind::Unstaffed]);
     assert!(kinds(in_eu(true), &defaults()).is_empty());
@@ -169,13 +167,12 @@ fn site_that_is_down_is_critical_and_comes_first() {
 fn site_that_answers_again_has_no_alert() {
     let mut stats = RealtimeStats::default();
     let mut nodes = Vec::new();
-    for (site, reachable) in [("iad", true), ("sha", false)] {
+    for (site, is_reachable) in [("iad", true), ("sha", false)] {
         let state = SiteState::Down.into();
         stats.sites.push(SiteView { site: site.into(), state, ..SiteView::default() });
-        nodes.push(NodeView { site: site.into(), reachable, ..NodeView::default() });
+        nodes.push(ClusterNode { site: site.into(), is_reachable, ..ClusterNode::default() });
     }
-    let status = GetStatusResponse { stats: Some(stats), nodes, ..GetStatusResponse::default() };
-    let found = raised(&current_stats(status).unwrap(), &Measured::default(), &[]);
+    let found = raised(&current_stats(stats, &nodes), &Measured::default(), &[]);
     assert_eq!(Vec::from_iter(found.iter().map(|alert| alert.site.as_str())), ["sha"]);
 }
 

@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{CELL_WAIT_MS, ServiceContext};
+use kit::{CELL_WAIT_MS, ClusterNode, ServiceContext};
 use ports::requests::errors::quorum_lost;
-use proto_api::v1::{GetStatusRequest, GetStatusResponse, RealtimeStats, Refusal, SiteState};
+use proto_api::v1::{RealtimeStats, Refusal, SiteState};
 use tokio::time::timeout;
 
+use crate::wallboard::LiveStats;
 use crate::wallboard::model::window;
 use crate::wallboard::v1::{Figures, GetWallboardResponse, NamedFigures, Overflow, RegionWait};
 use crate::{Dimension, MeasureQuery, MeasureRow, Reporting};
@@ -24,22 +25,24 @@ const HISTORY_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS + 1_000);
 ///
 /// # Errors
 /// Returns `QUORUM_LOST` if no cell has any.
-pub(crate) async fn read_stats(context: &ServiceContext) -> Result<Arc<RealtimeStats>, Refusal> {
-    let status = context.api.call_as_system(&GetStatusRequest {}).await?;
-    current_stats(status).map(Arc::new).ok_or_else(quorum_lost)
+pub(crate) async fn read_stats(
+    context: &ServiceContext,
+    live: &dyn LiveStats,
+) -> Result<Arc<RealtimeStats>, Refusal> {
+    let stats = live.totals().await.ok_or_else(quorum_lost)?;
+    Ok(Arc::new(current_stats(stats, &context.cluster.nodes())))
 }
 
 /// Returns the statistics with each recovering site as degraded. A site stays recorded as down until
 /// it has been stable for a while, although its nodes answer.
-pub(crate) fn current_stats(status: GetStatusResponse) -> Option<RealtimeStats> {
-    let mut stats = status.stats?;
+pub(crate) fn current_stats(mut stats: RealtimeStats, nodes: &[ClusterNode]) -> RealtimeStats {
     for view in &mut stats.sites {
-        let answers = status.nodes.iter().any(|node| node.site == view.site && node.reachable);
+        let answers = nodes.iter().any(|node| node.site == view.site && node.is_reachable);
         if view.state() == SiteState::Down && answers {
             view.set_state(SiteState::Degraded);
         }
     }
-    Some(stats)
+    stats
 }
 
 /// The measures of the reports for the current window.

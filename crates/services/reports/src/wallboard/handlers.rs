@@ -13,6 +13,7 @@ use proto_internal::raft::v1::ForwardCall;
 use types::routing_config::Distribution;
 
 use crate::Reporting;
+use crate::wallboard::LiveStats;
 use crate::wallboard::alerts::{DRIFT_WINDOW_MS, alerts, is_needless};
 use crate::wallboard::figures::{self, Measured};
 use crate::wallboard::model::{SAMPLE_INTERVAL_MS, SETTINGS_ID, figures_of, samples_since};
@@ -31,6 +32,7 @@ const MEASURES_LIFETIME: Duration = Duration::from_secs(3);
 pub(crate) struct Service {
     context: ServiceContext,
     reporting: Arc<Reporting>,
+    live: Arc<dyn LiveStats>,
     stats: SharedRead<Result<Arc<RealtimeStats>, Refusal>>,
     measured: SharedRead<Arc<Measured>>,
 }
@@ -47,13 +49,23 @@ fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
 }
 
 impl Service {
-    pub(crate) fn new(context: ServiceContext, reporting: Arc<Reporting>) -> Self {
-        Self { context, reporting, stats: SharedRead::default(), measured: SharedRead::default() }
+    pub(crate) fn new(
+        context: ServiceContext,
+        reporting: Arc<Reporting>,
+        live: Arc<dyn LiveStats>,
+    ) -> Self {
+        Self {
+            context,
+            reporting,
+            live,
+            stats: SharedRead::default(),
+            measured: SharedRead::default(),
+        }
     }
 
     async fn wallboard(&self, call: &ForwardCall) -> Result<GetWallboardResponse, Refusal> {
         let scope = scope(call)?;
-        let stats = self.stats.get(STATS_LIFETIME, figures::read_stats(&self.context));
+        let stats = self.stats.get(STATS_LIFETIME, figures::read_stats(&self.context, &*self.live));
         let measured =
             self.measured.get(MEASURES_LIFETIME, Measured::read(&self.context, &self.reporting));
         let (stats, measured) = join(stats, measured).await;

@@ -14,6 +14,7 @@ use kit::{
 use proto_api::v1::Refusal;
 
 use crate::Reporting;
+use crate::wallboard::LiveStats;
 use crate::wallboard::figures::{Measured, board, read_stats};
 use crate::wallboard::model::{
     SAMPLE_INTERVAL_MS, SAMPLE_QUEUES_MAX, SINGLETON, period_start, time_key,
@@ -73,6 +74,7 @@ impl Worker for SamplingScheduler {
 pub(crate) struct Sampler {
     pub(crate) context: ServiceContext,
     pub(crate) reporting: Arc<Reporting>,
+    pub(crate) live: Arc<dyn LiveStats>,
 }
 
 impl Sampler {
@@ -89,8 +91,8 @@ impl Sampler {
         if let Some(stored) = store.local_control().get::<Sample>(&time_key(wall_ms))? {
             return Ok(stored.value);
         }
-        let (stats, measured) =
-            join(read_stats(&self.context), Measured::read(&self.context, &self.reporting)).await;
+        let stats = read_stats(&self.context, &*self.live);
+        let (stats, measured) = join(stats, Measured::read(&self.context, &self.reporting)).await;
         let stats = stats?;
         let sample = sample_of(wall_ms, board(&stats, &measured, wall_ms));
         let mut writes = Transaction::default();

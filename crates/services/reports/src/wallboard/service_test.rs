@@ -9,16 +9,15 @@ use kit::{HOUR_MS, MINUTE_MS, Registry, Transaction};
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use ports::RecordReplica as _;
-use ports::requests::methods::Handlers;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{
-    CellStats, ErrorReason, GetStatusRequest, GetStatusResponse, QueueView, RealtimeStats,
-    RecentStats, Refusal, Role, SiteView,
+    CellStats, ErrorReason, QueueView, RealtimeStats, RecentStats, Refusal, Role, SiteView,
 };
 use service_testkit::{TestNode, deref_to_node, root_as};
 
 use crate::MeasureRow;
 use crate::testing::start_reporting;
+use crate::wallboard::LiveStats;
 use crate::wallboard::alerts::alerts;
 use crate::wallboard::figures::{self, Measured};
 use crate::wallboard::model::SAMPLE_INTERVAL_MS;
@@ -39,11 +38,11 @@ pub(crate) fn row(names: &[&str], measures: &[(&str, f64)]) -> MeasureRow {
     }
 }
 
-fn engine(handlers: &mut Handlers<SharedStats>) {
-    handlers.add::<GetStatusRequest>(|stats, _, _| {
-        let status = GetStatusResponse { stats: Some(stats.lock().clone()), ..Default::default() };
-        Box::pin(async move { Ok(status) })
-    });
+#[dyn_async::dyn_async]
+impl LiveStats for Mutex<RealtimeStats> {
+    async fn totals(&self) -> Option<RealtimeStats> {
+        Some(self.lock().clone())
+    }
 }
 
 struct Fixture {
@@ -68,11 +67,10 @@ impl Fixture {
         let mut node = TestNode::default();
         node.clock.advance_ms(24 * HOUR_MS - node.clock.now_ms() % HOUR_MS);
         let stats = SharedStats::default();
-        node.serve_engine(&[engine], stats.clone());
         let channels = Neighbors::start(&node.context, &mut node.registry, &node.memory).channels;
         let staff = Arc::new(FixedStaff(&[]));
         let reporting = start_reporting(&node.context, &mut node.registry, staff, channels);
-        crate::wallboard::register(&node.context, &mut node.registry, reporting);
+        crate::wallboard::register(&node.context, &mut node.registry, reporting, stats.clone());
         change(&mut node.registry);
         node.start_runner();
 
