@@ -136,7 +136,7 @@ fn unstaffed_warning(queue: &api::QueueView) -> Option<String> {
     ];
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
     let why = if !has_no_ready_agents(queue) {
-        "data residency excludes every ready agent".to_owned()
+        "their channel or data residency excludes every ready agent".to_owned()
     } else if reasons.is_empty() {
         "no eligible agent is logged in".to_owned()
     } else {

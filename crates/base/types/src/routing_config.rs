@@ -414,6 +414,15 @@ pub struct AgentProfile {
     pub shift: Option<HoursId>,
 }
 
+impl AgentProfile {
+    /// Returns true if the agent could take a conversation on a channel if they had no other work. If
+    /// not, waiting for the agent is pointless.
+    pub fn takes_channel(&self, name: &ChannelId, channel: &ChannelConfig) -> bool {
+        let limits = [channel.count_max, self.count_max.get(name).copied()];
+        channel.cost <= self.capacity && !limits.contains(&Some(0))
+    }
+}
+
 /// Agent heartbeat timeouts and other limits that apply to the whole contact center. Durations are
 /// in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]

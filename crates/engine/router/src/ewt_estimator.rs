@@ -13,9 +13,9 @@
 
 use std::collections::BTreeMap;
 
-use acd::State;
 use acd::conversation::Conversation;
-use types::ids::{CellId, CellTime, LogIndex, QueueId};
+use acd::{KindOfWork, State};
+use types::ids::{CellId, CellTime, ChannelId, LogIndex, QueueId};
 use types::routing_config::Residency;
 
 use crate::ewt::{QueueRates, WaitDistribution, WaitTotals};
@@ -40,6 +40,24 @@ const STEPS_PER_MS: u64 = 50;
 /// How long the first customer in line gets no estimate if other cells have ready agents, in
 /// milliseconds. One of them may be free, and would be offered the conversation by then.
 const REMOTE_OFFER_MS: u64 = 1_500;
+
+/// The customers of a queue whom the same agents may serve.
+#[derive(Debug, Clone, Copy)]
+pub struct QueuePart<'s> {
+    /// Their queue.
+    pub queue: &'s QueueId,
+    /// Their channel.
+    pub channel: &'s ChannelId,
+    /// The sites that may serve them.
+    pub residency: &'s Residency,
+}
+
+impl<'s> QueuePart<'s> {
+    fn after(self, overflow_steps: u8) -> KindOfWork<'s> {
+        let Self { queue, channel, residency } = self;
+        KindOfWork { queue, channel, overflow_steps, residency }
+    }
+}
 
 /// How fast a queue advances.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -128,27 +146,20 @@ impl EwtEstimator {
         &mut self,
         state: &State,
         now: CellTime,
-        queue: &QueueId,
-        residency: &Residency,
+        part: QueuePart<'_>,
     ) -> bool {
         self.refresh(state, now);
-        let mut groups = self.lineup.staff.serving(state, queue, u8::MAX, residency);
+        let mut groups = self.lineup.staff.serving(state, part.after(u8::MAX));
         groups.any(|(_, group)| !group.is_local())
     }
 
     /// Returns true if a ready agent, even a busy one, is known who may serve a customer at some
     /// overflow step. Each cell knows its own agents, so all cells together miss no one.
-    pub fn knows_ready_agent(
-        &mut self,
-        state: &State,
-        now: CellTime,
-        queue: &QueueId,
-        residency: &Residency,
-    ) -> bool {
+    pub fn knows_ready_agent(&mut self, state: &State, now: CellTime, part: QueuePart<'_>) -> bool {
         self.refresh(state, now);
-        let mut groups = self.lineup.staff.serving(state, queue, u8::MAX, residency);
+        let mut groups = self.lineup.staff.serving(state, part.after(u8::MAX));
         groups.any(|(_, group)| match group {
-            Group::Local(group) | Group::Remote(group) => !group.capacity.is_empty(),
+            Group::Local(_) | Group::Remote(_) => group.capacity(part.channel).is_some(),
             Group::Undescribed { .. } => false,
         })
     }
@@ -182,17 +193,27 @@ impl EwtEstimator {
         Place { position: turn.position, wait: wait.filter(|_| !may_get_remote_offer) }
     }
 
-    /// Returns the wait of a queue's next customer, which is zero if an agent is free.
-    pub fn next_wait(
+    /// Returns the wait of a queue's next customer without a residency restriction, on its usual channel.
+    pub fn usual_wait(
         &mut self,
         state: &State,
         now: CellTime,
         queue: &QueueId,
-        residency: &Residency,
+    ) -> Option<WaitDistribution> {
+        let WorkCategory { channel, residency, .. } = WorkCategory::usual(state, queue)?;
+        self.next_wait(state, now, QueuePart { queue, channel: &channel, residency: &residency })
+    }
+
+    /// Returns the wait of the next customer, which is zero if an agent is free.
+    pub fn next_wait(
+        &mut self,
+        state: &State,
+        now: CellTime,
+        part: QueuePart<'_>,
     ) -> Option<WaitDistribution> {
         self.refresh(state, now);
-        let work =
-            WorkCategory { residency: residency.clone(), ..WorkCategory::usual(state, queue)? };
+        let steps = state.queue(part.queue).map_or(0, |record| record.overflow_steps);
+        let work = WorkCategory::new(part.after(steps));
         let place = self.place_behind_all(state, now, &work, 1);
         self.with_overflow(state, now, work, place, 0)
     }
@@ -251,7 +272,7 @@ impl EwtEstimator {
         else {
             return QueuePace::default();
         };
-        let groups = self.lineup.staff.serving(state, queue, work.overflow_level, &work.residency);
+        let groups = self.lineup.staff.serving(state, work.kind());
         let local = groups.filter(|(_, group)| group.is_local());
         let capacities = local.filter_map(|(_, group)| group.capacity(&work.channel));
         let concurrency: u64 = capacities.map(|capacity| u64::from(capacity.total)).sum();

@@ -1,18 +1,31 @@
 //! Tests which positions and waits customers are told, in one cell and across two.
 
-use acd::testing::{TestAcd, agent, queue, site, skill};
-use types::ids::{AccountId, CellId, CellTime, ConversationId};
+use acd::testing::{TestAcd, agent, channel, queue, site, skill};
+use types::ids::{AccountId, CellId, CellTime, ChannelId, ConversationId, QueueId};
 use types::routing_config::{
-    Level, OverflowStep, OverflowTrigger, Requirement, Residency, RoutingConfig,
+    AgentProfile, Level, OverflowStep, OverflowTrigger, Requirement, Residency, RoutingConfig,
 };
 
-use crate::ewt_estimator::EwtEstimator;
+use crate::ewt_estimator::{EwtEstimator, QueuePart};
 use crate::reports::{REPORT_TTL_MS, answer_queue_query, cell_report_from_wire};
 
 const WEST: CellId = CellId(2);
 
 fn eu() -> Residency {
     Residency::restricted_to([site("fra")].into())
+}
+
+/// The web chats of a queue that have one residency.
+struct Chats(QueueId, ChannelId, Residency);
+
+impl Chats {
+    fn new(name: &str, residency: &Residency) -> Self {
+        Self(queue(name), channel("web"), residency.clone())
+    }
+
+    fn part(&self) -> QueuePart<'_> {
+        QueuePart { queue: &self.0, channel: &self.1, residency: &self.2 }
+    }
 }
 
 /// Only Frankfurt may serve the account `app`. Ana works there and takes one chat at a time. Ben takes
@@ -84,9 +97,9 @@ fn agent_outside_the_residency_gives_no_estimate_and_does_not_count_as_ready() {
 
     let (mut estimator, now) = (EwtEstimator::default(), CellTime(acd.now_ms));
     assert_eq!(told(&mut estimator, &acd, second), (2, None));
-    assert!(!estimator.knows_ready_agent(acd.state(), now, &queue("sales"), &eu()));
+    assert!(!estimator.knows_ready_agent(acd.state(), now, Chats::new("sales", &eu()).part()));
     let mut next_ms = |residency| {
-        let wait = estimator.next_wait(acd.state(), now, &queue("sales"), residency);
+        let wait = estimator.next_wait(acd.state(), now, Chats::new("sales", residency).part());
         wait.map(|wait| wait.p80_ms())
     };
     assert_eq!([next_ms(&eu()), next_ms(Residency::ANYWHERE)], [None, Some(0)]);
@@ -136,8 +149,9 @@ fn agents_and_older_chats_of_another_cell_count_until_its_report_expires() {
     let (mut estimator, now) = (hearing_from(&west), CellTime(east.now_ms));
     assert_eq!(told(&mut estimator, &east, restricted), (1, None));
     assert_eq!(told(&mut estimator, &east, anywhere), (4, Some(304)));
-    let mut is_staffed =
-        |residency| estimator.is_staffed_elsewhere(east.state(), now, &queue("sales"), residency);
+    let mut is_staffed = |residency| {
+        estimator.is_staffed_elsewhere(east.state(), now, Chats::new("sales", residency).part())
+    };
     assert_eq!([is_staffed(&eu()), is_staffed(Residency::ANYWHERE)], [false, true]);
 
     east.now_ms += REPORT_TTL_MS;
@@ -164,8 +178,7 @@ fn cell_of_an_older_release_counts_with_what_it_reports() {
     assert!(estimator.is_staffed_elsewhere(
         east.state(),
         now,
-        &queue("sales"),
-        Residency::ANYWHERE
+        Chats::new("sales", Residency::ANYWHERE).part()
     ));
 }
 
@@ -175,8 +188,13 @@ fn new_leader_takes_from_the_log_that_another_cell_is_staffed() {
     acd.apply(acd::command::Command::ShareQueues([queue("sales")].into()));
 
     let (mut estimator, now) = (EwtEstimator::default(), CellTime(acd.now_ms));
-    let mut is_staffed =
-        |name| estimator.is_staffed_elsewhere(acd.state(), now, &queue(name), Residency::ANYWHERE);
+    let mut is_staffed = |name| {
+        estimator.is_staffed_elsewhere(
+            acd.state(),
+            now,
+            Chats::new(name, Residency::ANYWHERE).part(),
+        )
+    };
     assert_eq!([is_staffed("sales"), is_staffed("billing")], [true, false]);
 }
 
@@ -239,4 +257,31 @@ fn wait_for_a_specialist_ends_when_the_queue_overflows_to_free_agents() {
     assert_eq!(told(&mut estimator, &acd, second), (2, Some(62)));
     acd.not_ready("ana");
     assert_eq!(told(&mut estimator, &acd, second), (2, Some(62)));
+}
+
+#[test]
+fn agent_of_another_cell_who_never_takes_chats_does_not_count_for_them() {
+    let ways: [fn(&mut AgentProfile); 2] =
+        [|ana| ana.count_max = [(channel("web"), 0)].into(), |ana| ana.capacity = 10];
+    for exclude_chats in ways {
+        let configure = |config: &mut RoutingConfig| {
+            exclude_chats(config.agents.get_mut(&agent("ana")).unwrap())
+        };
+        let (mut west, east) = (TestAcd::in_cell(WEST, configure), TestAcd::with(configure));
+        let chats = Chats::new("sales", Residency::ANYWHERE);
+        let is_staffed_and_ready = |west: &TestAcd| {
+            let (mut estimator, now) = (hearing_from(west), CellTime(west.now_ms));
+            let is_staffed = estimator.is_staffed_elsewhere(east.state(), now, chats.part());
+            (is_staffed, estimator.knows_ready_agent(east.state(), now, chats.part()))
+        };
+
+        west.log_in("ana");
+        assert_eq!(is_staffed_and_ready(&west), (false, false));
+
+        // Ben has the same skills, but Ana must not stand for him.
+        west.log_in("ben");
+        assert_eq!(is_staffed_and_ready(&west), (true, true));
+        west.not_ready("ben");
+        assert_eq!(is_staffed_and_ready(&west), (true, false));
+    }
 }

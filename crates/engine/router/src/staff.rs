@@ -6,7 +6,6 @@
 use acd::agent::groups::{AgentGroup, ChannelCapacity};
 use acd::{KindOfWork, State};
 use types::ids::{CellTime, ChannelId, QueueId};
-use types::routing_config::Residency;
 
 use crate::reports::RemoteQueues;
 
@@ -76,24 +75,20 @@ impl Staff {
         self.groups.len()
     }
 
-    /// Returns the groups that may serve a customer after `overflow_steps`, each with its index.
+    /// Returns the groups that may serve a kind of work, each with its index.
     pub(crate) fn serving<'s>(
         &'s self,
         state: &'s State,
-        queue: &'s QueueId,
-        overflow_steps: u8,
-        residency: &'s Residency,
+        kind: KindOfWork<'s>,
     ) -> impl Iterator<Item = (usize, &'s Group)> {
         self.groups.iter().enumerate().filter(move |(_, group)| match group {
-            Group::Local(group) | Group::Remote(group) => {
-                state.may_serve(group, queue, overflow_steps, residency)
-            }
-            Group::Undescribed { queue: staffed, .. } => staffed == queue,
+            Group::Local(group) | Group::Remote(group) => state.may_serve(group, kind),
+            Group::Undescribed { queue, .. } => queue == kind.queue,
         })
     }
 
     /// Returns the groups for which a kind of work waits. Overflow skips the steps at which no agent is
-    /// signed in, so this does too.
+    /// signed in, whatever channels they take, so this does too.
     pub(crate) fn awaited_by<'s>(
         &'s self,
         state: &'s State,
@@ -101,9 +96,17 @@ impl Staff {
     ) -> Vec<(usize, &'s Group)> {
         let steps = state.queue(kind.queue).map_or(0, |queue| queue.config.overflow.len());
         let last = u8::try_from(steps).unwrap_or(u8::MAX).max(kind.overflow_steps);
-        (kind.overflow_steps..=last)
-            .map(|step| Vec::from_iter(self.serving(state, kind.queue, step, kind.residency)))
-            .find(|groups| !groups.is_empty())
-            .unwrap_or_default()
+        let at_step = |overflow_steps| KindOfWork { overflow_steps, ..kind };
+
+        let is_staffed = |step: &u8| {
+            self.groups.iter().any(|group| match group {
+                Group::Local(group) | Group::Remote(group) => {
+                    state.is_admitted(group, at_step(*step))
+                }
+                Group::Undescribed { queue, .. } => queue == kind.queue,
+            })
+        };
+        let step = (kind.overflow_steps..last).find(is_staffed).unwrap_or(last);
+        self.serving(state, at_step(step)).collect()
     }
 }

@@ -747,8 +747,7 @@ pub struct Open {
     pub hook_result: Option<Box<RoutingHookResult>>,
     /// The customer's last agent, if the queue uses last-agent routing for returning customers.
     pub last_agent: Option<AgentId>,
-    /// Whether an eligible agent is on duty in another cell. The leader checks this only if none is
-    /// on duty in this cell.
+    /// Whether an agent who may serve the customer is on duty in another cell.
     pub staffed_elsewhere: bool,
     /// Whether the leader has admitted the request only into the thread's open conversation. If that
     /// has ended since, the command is refused.

@@ -18,7 +18,7 @@ impl QueueView {
             let Self { waiting, waiting_asynchronous, .. } = *self;
             return Unserved { waiting, waiting_asynchronous };
         }
-        let unserved = || self.residencies.iter().filter(|part| !part.has_ready_agent);
+        let unserved = || self.parts.iter().filter(|part| !part.has_ready_agent);
         Unserved {
             waiting: unserved().map(|part| part.waiting).sum(),
             waiting_asynchronous: unserved().map(|part| part.waiting_asynchronous).sum(),

@@ -1622,10 +1622,11 @@ class QueueView(Model):
     waiting_asynchronous: int = 0
     asynchronous_opened: int = 0
     asynchronous_closed: int = 0
-    residencies: Sequence[ResidencyView] = ()
+    parts: Sequence[QueuePartView] = ()
     ringing: int = 0
 
-class ResidencyView(Model):
+class QueuePartView(Model):
+    channel: str = ""
     sites: Sequence[str] = ()
     has_ready_agent: bool = False
     waiting: int = 0

@@ -355,16 +355,6 @@ impl State {
     }
 }
 
-/// Returns true if an agent with no other work could take a conversation on a channel. If not,
-/// waiting for the agent is pointless.
-pub(crate) fn can_ever_hold(
-    channel: &ChannelConfig,
-    profile: &AgentProfile,
-    name: &ChannelId,
-) -> bool {
-    channel.cost <= profile.capacity && count_max(channel, profile, name) != Some(0)
-}
-
 /// Returns how many conversations on a channel a ready agent handles at once if they do nothing else.
 pub(crate) fn concurrency_max(state: &State, agent: &Agent, load: &Load, name: &ChannelId) -> u32 {
     if agent.backoff(name).is_some_and(|backoff| backoff.not_responding) {

@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use types::ids::{AgentId, ChannelId, QueueId};
-use types::routing_config::{AgentProfile, Residency};
+use types::ids::{AgentId, ChannelId};
+use types::routing_config::AgentProfile;
 
 use super::Agent;
 use super::capacity::{Load, concurrency_max, spare_capacity};
+use crate::KindOfWork;
 use crate::state::State;
 
-/// The agents on duty at one site who meet the same requirements and are members of the same queues.
+/// The agents on duty at one site who meet the same requirements, are members of the same queues and
+/// take the same channels.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentGroup {
     /// One of the agents, who stands for all.
@@ -34,15 +36,17 @@ pub struct ChannelCapacity {
 }
 
 impl State {
-    /// Returns true if a group's agents may serve a customer of `queue` after `overflow_steps`: they
-    /// have the skills, are members of the queue, and work at a site that `residency` allows.
-    pub fn may_serve(
-        &self,
-        group: &AgentGroup,
-        queue: &QueueId,
-        overflow_steps: u8,
-        residency: &Residency,
-    ) -> bool {
+    /// Returns true if a group's agents may serve a kind of work: its queue admits them, and they take
+    /// its channel.
+    pub fn may_serve(&self, group: &AgentGroup, kind: KindOfWork<'_>) -> bool {
+        self.is_admitted(group, kind)
+            && group.profile.takes_channel(kind.channel, self.channel(kind.channel))
+    }
+
+    /// Returns true if a group's agents have the skills for a kind of work, are members of its queue,
+    /// and work at a site that its residency allows.
+    pub fn is_admitted(&self, group: &AgentGroup, kind: KindOfWork<'_>) -> bool {
+        let KindOfWork { queue, overflow_steps, residency, .. } = kind;
         let has_skills = self.queue_config(self.meta.config_version, queue).is_some_and(|rules| {
             let mut requires = rules.requirements_at(overflow_steps.into()).iter();
             requires.all(|requirement| requirement.is_met_by(&group.profile))

@@ -221,22 +221,23 @@ impl State {
         account.map_or(received_at, |account| &account.site).clone()
     }
 
-    /// Counts the conversations that wait in `queue`, by the sites that may serve them.
-    pub fn waiting_by_residency(&self, queue: &QueueId) -> BTreeMap<&Residency, Gauges> {
-        let mut residencies = BTreeMap::<&Residency, Gauges>::new();
+    /// Counts the conversations that wait in `queue`, by their channel and the sites that may serve them.
+    pub fn waiting_by_part(&self, queue: &QueueId) -> BTreeMap<(&ChannelId, &Residency), Gauges> {
+        let mut parts = BTreeMap::<_, Gauges>::new();
         let index = self.indexes.queues.get(queue).into_iter();
-        for ((account, _), gauges) in index.flat_map(|index| &index.waiting_by_origin) {
-            let sum = residencies.entry(self.residency_of(account)).or_default();
+        for ((account, _, channel), gauges) in index.flat_map(|index| &index.waiting_by_origin) {
+            let sum = parts.entry((channel, self.residency_of(account))).or_default();
             *sum = sum.plus(gauges);
         }
-        residencies
+        parts
     }
 
     /// Counts the conversations that wait in `queue`, by the site of their account.
     pub fn waiting_by_site(&self, queue: &QueueId) -> BTreeMap<SiteId, Gauges> {
         let mut sites = BTreeMap::<SiteId, Gauges>::new();
         let index = self.indexes.queues.get(queue).into_iter();
-        for ((account, received_at), gauges) in index.flat_map(|index| &index.waiting_by_origin) {
+        for ((account, received_at, _), gauges) in index.flat_map(|index| &index.waiting_by_origin)
+        {
             let sum = sites.entry(self.waiting_site(account, received_at)).or_default();
             sum.waiting += gauges.waiting;
             sum.waiting_asynchronous += gauges.waiting_asynchronous;

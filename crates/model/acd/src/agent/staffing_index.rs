@@ -1,4 +1,5 @@
-//! An index of the number of agents on duty for each queue, by site and overflow step.
+//! An index of the number of agents on duty for each queue, by site, channel and overflow step. It gives
+//! the state machine the answers of [`State::may_serve`] without a scan.
 //!
 //! The counts are updated in the same step as the agent records, and query time does not grow with
 //! the number of agents. Agents are counted once per distinct set of requirements, so an update does
@@ -9,11 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use types::ids::{AgentId, QueueId, SiteId};
+use types::ids::{ChannelId, QueueId, SiteId};
 use types::routing_config::{QueueConfig, Requirement, Residency};
 
 use super::Agent;
 use super::capacity::is_eligible;
+use crate::conversation::Conversation;
 use crate::state::State;
 
 /// The work whose staffing is queried: a queue, the number of overflow steps that relax its
@@ -23,14 +25,30 @@ struct StaffingQuery<'w> {
     queue: &'w QueueId,
     step: u8,
     residency: &'w Residency,
+    /// The channel that the agents must take, or `None` for the queue as a whole.
+    channel: Option<&'w ChannelId>,
 }
 
-/// The agents on duty at each site, for each key. Zero counts are omitted.
-type Counts<K> = BTreeMap<K, BTreeMap<SiteId, StaffingCount>>;
+/// Where an agent works, and which channels they never take.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Post {
+    site: SiteId,
+    barred_channels: Arc<[ChannelId]>,
+}
+
+impl Post {
+    fn suits(&self, work: StaffingQuery<'_>) -> bool {
+        work.residency.allows(&self.site)
+            && work.channel.is_none_or(|channel| !self.barred_channels.contains(channel))
+    }
+}
+
+/// The agents on duty at each post, for each key. Zero counts are omitted.
+type Counts<K> = BTreeMap<K, BTreeMap<Post, StaffingCount>>;
 
 /// The degree to which an agent is available for more work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(crate) enum DutyLevel {
+enum DutyLevel {
     /// The agent is signed out, unresponsive for too long, or off shift.
     #[default]
     Absent,
@@ -44,8 +62,8 @@ pub(crate) enum DutyLevel {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct StaffingEntry {
     duty_level: DutyLevel,
-    /// The agent's site, or `None` before it is first computed.
-    site: Option<SiteId>,
+    /// The agent's post, or `None` before it is first computed.
+    post: Option<Post>,
     /// The sets of requirements that the agent meets.
     meets: Vec<Arc<[Requirement]>>,
     /// The queues and overflow steps whose requirements the agent meets, but of which they are no
@@ -105,23 +123,23 @@ impl StaffingIndex {
     }
 
     pub(crate) fn insert(&mut self, entry: &StaffingEntry) {
-        if let Some(site) = entry.site_on_duty() {
-            add(&mut self.counts, &entry.meets, site, entry.duty_level);
-            add(&mut self.excluded, &entry.excluded, site, entry.duty_level);
+        if let Some(post) = entry.post_on_duty() {
+            add(&mut self.counts, &entry.meets, post, entry.duty_level);
+            add(&mut self.excluded, &entry.excluded, post, entry.duty_level);
         }
     }
 
     pub(crate) fn remove(&mut self, entry: &StaffingEntry) {
-        if let Some(site) = entry.site_on_duty() {
-            subtract(&mut self.counts, &entry.meets, site, entry.duty_level);
-            subtract(&mut self.excluded, &entry.excluded, site, entry.duty_level);
+        if let Some(post) = entry.post_on_duty() {
+            subtract(&mut self.counts, &entry.meets, post, entry.duty_level);
+            subtract(&mut self.excluded, &entry.excluded, post, entry.duty_level);
         }
     }
 
     fn count(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
-        let StaffingQuery { queue, step, residency } = work;
-        let sum = |by_site: Option<&BTreeMap<SiteId, StaffingCount>>| -> usize {
-            let allowed = by_site.into_iter().flatten().filter(|(site, _)| residency.allows(site));
+        let StaffingQuery { queue, step, .. } = work;
+        let sum = |by_post: Option<&BTreeMap<Post, StaffingCount>>| -> usize {
+            let allowed = by_post.into_iter().flatten().filter(|(post, _)| post.suits(work));
             let counts = allowed.map(|(_, count)| match duty_level {
                 DutyLevel::Ready => count.ready,
                 DutyLevel::Absent | DutyLevel::Present => count.present,
@@ -133,27 +151,27 @@ impl StaffingIndex {
     }
 }
 
-fn add<K: Ord + Clone>(counts: &mut Counts<K>, keys: &[K], site: &SiteId, duty_level: DutyLevel) {
+fn add<K: Ord + Clone>(counts: &mut Counts<K>, keys: &[K], post: &Post, duty_level: DutyLevel) {
     for key in keys {
-        let count = counts.entry(key.clone()).or_default().entry(site.clone()).or_default();
+        let count = counts.entry(key.clone()).or_default().entry(post.clone()).or_default();
         count.present += 1;
         count.ready += usize::from(duty_level == DutyLevel::Ready);
     }
 }
 
-fn subtract<K: Ord>(counts: &mut Counts<K>, keys: &[K], site: &SiteId, duty_level: DutyLevel) {
+fn subtract<K: Ord>(counts: &mut Counts<K>, keys: &[K], post: &Post, duty_level: DutyLevel) {
     for key in keys {
-        let Some(by_site) = counts.get_mut(key) else {
+        let Some(by_post) = counts.get_mut(key) else {
             continue;
         };
-        if let Some(count) = by_site.get_mut(site) {
+        if let Some(count) = by_post.get_mut(post) {
             count.present = count.present.saturating_sub(1);
             count.ready = count.ready.saturating_sub(usize::from(duty_level == DutyLevel::Ready));
             if count.present == 0 {
-                by_site.remove(site);
+                by_post.remove(post);
             }
         }
-        if by_site.is_empty() {
+        if by_post.is_empty() {
             counts.remove(key);
         }
     }
@@ -167,29 +185,26 @@ impl StaffingEntry {
 
     /// Returns a key that is equal for agents on duty who may serve the same customers.
     pub(crate) fn eligibility(&self) -> impl Ord + '_ {
-        (&self.site, &self.meets, &self.excluded)
+        (&self.post, &self.meets, &self.excluded)
     }
 
-    /// Returns the site under which the agent is counted, or `None` if the agent is absent.
-    fn site_on_duty(&self) -> Option<&SiteId> {
-        self.site.as_ref().filter(|_| self.duty_level != DutyLevel::Absent)
-    }
-
-    fn is_in(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> bool {
-        let StaffingQuery { queue, step, residency } = work;
-        let requires = rules.requirements_at(step.into());
-        self.duty_level >= duty_level
-            && self.site_on_duty().is_some_and(|site| residency.allows(site))
-            && self.meets.iter().any(|set| **set == *requires)
-            && !self.excluded.iter().any(|(excluded, _)| excluded == queue)
+    /// Returns the post under which the agent is counted, or `None` if the agent is absent.
+    fn post_on_duty(&self) -> Option<&Post> {
+        self.post.as_ref().filter(|_| self.duty_level != DutyLevel::Absent)
     }
 }
 
 impl State {
-    /// Returns true if an agent at an allowed site is on duty and eligible for a queue at any
-    /// overflow step.
-    pub(crate) fn is_staffed(&self, queue: &QueueId, residency: &Residency) -> bool {
-        self.has_agent_on_duty(queue, u8::MAX, residency, DutyLevel::Present, &[])
+    /// Returns true if an agent on duty may serve a conversation at some overflow step. Format 10
+    /// ignored the channel.
+    pub(crate) fn is_staffed(&self, conversation: &Conversation) -> bool {
+        let work = StaffingQuery {
+            queue: &conversation.queue,
+            step: u8::MAX,
+            residency: self.residency_of(&conversation.account),
+            channel: (!self.has_format_10_rules()).then_some(&conversation.channel),
+        };
+        self.count_on_duty(work, DutyLevel::Present) > 0
     }
 
     /// Returns the fewest overflow steps at which a local agent at an allowed site is signed in and
@@ -214,43 +229,32 @@ impl State {
         let mut steps = 0..=last_step(rules.overflow.len());
         let staffing = &self.indexes.staffing;
         steps.find(|&step| {
-            staffing.count(rules, StaffingQuery { queue, step, residency }, duty_level) > 0
+            staffing.count(
+                rules,
+                StaffingQuery { queue, step, residency, channel: None },
+                duty_level,
+            ) > 0
         })
     }
 
-    /// Returns true if any agent other than those in `except` is eligible for the work and has at
-    /// least the given duty level.
-    pub(crate) fn has_agent_on_duty(
-        &self,
-        queue: &QueueId,
-        step: u8,
-        residency: &Residency,
-        duty_level: DutyLevel,
-        except: &[AgentId],
-    ) -> bool {
-        let rules = self.routing_config().and_then(|config| config.queues.get(queue));
-        let Some(rules) = rules else { return false };
-        let step = step.min(last_step(rules.overflow.len()));
-        let work = StaffingQuery { queue, step, residency };
-        let count = self.indexes.staffing.count(rules, work, duty_level);
-        if count == 0 || count > except.len() {
-            return count > 0;
-        }
-        let except: BTreeSet<&AgentId> = except.iter().collect();
-        let left_out = except.into_iter().filter(|name| {
-            let index = self.indexes.agents.get(*name);
-            index.is_some_and(|index| index.staffing_entry.is_in(rules, work, duty_level))
-        });
-        count > left_out.count()
+    /// Returns true if a ready agent, even a busy one, is eligible for a queue on any channel.
+    pub(crate) fn has_ready_agent(&self, queue: &QueueId, step: u8, residency: &Residency) -> bool {
+        let work = StaffingQuery { queue, step, residency, channel: None };
+        self.count_on_duty(work, DutyLevel::Ready) > 0
+    }
+
+    /// Returns the number of agents who are eligible for the work, at `duty_level` or above.
+    fn count_on_duty(&self, work: StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
+        let rules = self.routing_config().and_then(|config| config.queues.get(work.queue));
+        let Some(rules) = rules else { return 0 };
+        let step = work.step.min(last_step(rules.overflow.len()));
+        self.indexes.staffing.count(rules, StaffingQuery { step, ..work }, duty_level)
     }
 
     /// Returns the number of agents who are eligible for the work and on duty, but not ready.
     pub(crate) fn agents_not_ready(&self, queue: &QueueId, step: u8, residency: &Residency) -> u32 {
-        let rules = self.routing_config().and_then(|config| config.queues.get(queue));
-        let Some(rules) = rules else { return 0 };
-        let work =
-            StaffingQuery { queue, step: step.min(last_step(rules.overflow.len())), residency };
-        let count = |duty_level| self.indexes.staffing.count(rules, work, duty_level);
+        let work = StaffingQuery { queue, step, residency, channel: None };
+        let count = |duty_level| self.count_on_duty(work, duty_level);
         let not_ready = count(DutyLevel::Present).saturating_sub(count(DutyLevel::Ready));
         u32::try_from(not_ready).unwrap_or(u32::MAX)
     }
@@ -266,13 +270,22 @@ impl State {
         self.indexes.staffing.remove(entry);
         entry.duty_level = duty_level;
         if !is_known {
-            entry.site = Some(agent.profile.site.clone());
+            entry.post = Some(self.post_of(agent));
             let sets = self.requirement_sets().iter();
             entry.meets = sets.filter(|set| is_eligible(agent, set)).cloned().collect();
             entry.excluded = self.excluded_work(agent);
             entry.computed_at = Some(generation);
         }
         self.indexes.staffing.insert(entry);
+    }
+
+    fn post_of(&self, agent: &Agent) -> Post {
+        let channels = self.routing_config().into_iter().flat_map(|config| &config.channels);
+        let barred = channels.filter(|(name, rules)| !agent.profile.takes_channel(name, rules));
+        Post {
+            site: agent.profile.site.clone(),
+            barred_channels: barred.map(|(name, _)| name.clone()).collect(),
+        }
     }
 
     /// Returns the distinct sets of requirements of all queues and overflow steps in the active

@@ -651,7 +651,10 @@ pub(super) fn last_agent_wait(
         let site_allowed = state.residency_of(account).allows(&agent.profile.site);
         let is_member =
             state.routing_config().is_some_and(|config| config.is_member(&agent.name, rules));
-        !agent.retired && site_allowed && is_member && is_eligible(agent, &rules.requires)
+        let takes_channel = state.has_format_10_rules()
+            || agent.profile.takes_channel(channel, state.channel(channel));
+        let is_skilled = is_eligible(agent, &rules.requires);
+        !agent.retired && site_allowed && is_member && takes_channel && is_skilled
     });
     let (Some(sticky), Some(agent)) = (sticky, previous) else {
         return Waiting { prefer: None, exclusivity: Exclusivity::No };
@@ -686,9 +689,7 @@ fn add_greeting(
     rules: &QueueConfig,
     elsewhere: bool,
 ) -> Arc<str> {
-    let state = batch.state;
-    let residency = state.residency_of(&conversation.account);
-    let staffed = elsewhere || state.is_staffed(&conversation.queue, residency);
+    let staffed = elsewhere || batch.state.is_staffed(conversation);
     let (kind, text) = if staffed {
         (NoticeKind::Greeting, &rules.texts.greeting)
     } else {

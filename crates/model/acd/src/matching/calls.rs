@@ -15,7 +15,7 @@ use super::is_skipped;
 use super::remote_routing::KindOfWork;
 use super::routing_classes::{ClassId, RoutingClass, WorkKind};
 use crate::agent::Agent;
-use crate::agent::capacity::{Load, can_ever_hold, check_accepts_work};
+use crate::agent::capacity::{Load, check_accepts_work};
 use crate::conversation::transcript::{HoldReason, ItemKind};
 use crate::conversation::{Conversation, Phase};
 use crate::cross_cell::QueuedRemoteRequest;
@@ -262,7 +262,7 @@ impl State {
 /// Returns true if only their current work keeps an agent from a call on `channel`.
 fn could_take_when_free(state: &State, agent: &Agent, channel: &ChannelId) -> bool {
     check_accepts_work(state, agent, &Load::default(), channel).is_ok()
-        && can_ever_hold(state.channel(channel), &agent.profile, channel)
+        && agent.profile.takes_channel(channel, state.channel(channel))
 }
 
 impl Conversation {

@@ -14,7 +14,6 @@ use super::routing_classes::{ClassId, ClassKey, RoutingClass};
 use super::routing_decisions::{RankedCandidate, RoutingMethod};
 use crate::agent::Agent;
 use crate::agent::capacity::{AgentRank, is_eligible, spare_capacity};
-use crate::agent::staffing_index::DutyLevel;
 use crate::conversation::{Conversation, Exclusivity, Phase};
 use crate::state::State;
 use crate::state::indexes::QueueSortKey;
@@ -287,9 +286,7 @@ impl State {
     ) -> impl Iterator<Item = (&'s Agent, u32)> + 's {
         let KindOfWork { queue, channel, overflow_steps, residency } = kind;
         let rules = self.routing_config().and_then(|config| config.queues.get(queue));
-        let rules = rules.filter(|_| {
-            self.has_agent_on_duty(queue, overflow_steps, residency, DutyLevel::Ready, &[])
-        });
+        let rules = rules.filter(|_| self.has_ready_agent(queue, overflow_steps, residency));
         rules.into_iter().flat_map(move |rules| {
             let requires = rules.requirements_at(overflow_steps.into());
             let eligible = self.agents.values().filter(move |agent| {

@@ -18,7 +18,6 @@ use types::routing_config::{QueueConfig, Requirement, Residency, Strategy, Strat
 use super::remote_routing::KindOfWork;
 use crate::agent::available::{AvailableAgent, AvailableAgents, is_full};
 use crate::agent::capacity::AgentRank;
-use crate::agent::staffing_index::DutyLevel;
 use crate::conversation::{Conversation, Phase};
 use crate::cross_cell::{AgentSelector, RemoteAgentCriteria};
 use crate::state::State;
@@ -517,13 +516,7 @@ impl State {
     /// that available agents can be looked up.
     pub(crate) fn ensure_class_for_request(&mut self, criteria: &RemoteAgentCriteria) {
         if criteria.selector == AgentSelector::Any
-            && self.has_agent_on_duty(
-                &criteria.queue,
-                criteria.overflow_steps,
-                &criteria.residency,
-                DutyLevel::Ready,
-                &[],
-            )
+            && self.has_ready_agent(&criteria.queue, criteria.overflow_steps, &criteria.residency)
         {
             let id = self.class_for(&WorkKind {
                 queue: criteria.queue.clone(),

@@ -115,9 +115,10 @@ pub struct QueueIndex {
     pub(crate) entered_ms: u64,
     /// The gauges for each customer site.
     pub gauges: BTreeMap<SiteId, Gauges>,
-    /// The gauges of the waiting conversations alone, by account and the site that received them.
-    pub(crate) waiting_by_origin: BTreeMap<(AccountId, SiteId), Gauges>,
-    /// The live chats that are queued or offered, by the same origin and then by the start of their
+    /// The gauges of the waiting conversations alone, by account, the site that received them, and
+    /// channel. A callback's channel is not its account's.
+    pub(crate) waiting_by_origin: BTreeMap<(AccountId, SiteId, ChannelId), Gauges>,
+    /// The live chats that are queued or offered, by account and site, and then by the start of their
     /// wait. Only figures use this, because a customer still waits while an offer rings.
     pub(crate) unanswered: BTreeMap<(AccountId, SiteId), BTreeSet<(CellTime, LogIndex)>>,
 }
@@ -133,7 +134,7 @@ impl QueueIndex {
         if entries.gauge != Some(Gauge::Waiting) {
             return;
         }
-        let origin = (entries.account.clone(), entries.site.clone());
+        let origin = (entries.account.clone(), entries.site.clone(), entries.kind.channel.clone());
         let gauges = self.waiting_by_origin.entry(origin.clone()).or_default();
         gauges.update(Gauge::Waiting, entries.is_backlog, change);
         if *gauges == Gauges::default() {

@@ -16,8 +16,7 @@ use super::{
 };
 use types::ids::{ChannelId, HoursId, QueueId, SiteId};
 use types::routing_config::{
-    AgentProfile, QueueConfig, RoutingConfig, SIMULTANEOUS_OFFERS_MAX, Strategy, StrategyWeights,
-    TIER_KEYS,
+    QueueConfig, RoutingConfig, SIMULTANEOUS_OFFERS_MAX, Strategy, StrategyWeights, TIER_KEYS,
 };
 
 /// Maximum number of names in one of a queue's lists. Larger groups are teams.
@@ -119,11 +118,7 @@ fn check_staffing(
         let Some(kind) = config.channels.get(channel) else {
             continue;
         };
-        let can_hold = |agent: &AgentProfile| {
-            agent.capacity >= kind.cost
-                && agent.count_max.get(channel).is_none_or(|count| *count > 0)
-        };
-        if !eligible().any(can_hold) {
+        if !eligible().any(|agent| agent.takes_channel(channel, kind)) {
             let problem = ValidationProblem::ChannelBeyondCapacity {
                 channel: channel.to_string(),
                 cost: kind.cost,

@@ -12,7 +12,7 @@ use records::Key;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use types::ids::SiteId;
-use types::routing_config::Residency;
+use types::routing_config::ChannelAccountConfig;
 
 use crate::widget::Widgets;
 use crate::widget::v1::{Availability, GetWidgetRequest, GetWidgetResponse, WidgetAppearance};
@@ -74,7 +74,7 @@ impl Widgets {
         let listing = self.queues.get(&self.context.api).await;
         let mut queues = listing.queues.iter();
         if let Some(queue) = queues.find(|queue| queue.queue == account.queue.as_str()) {
-            let (has_ready_agent, wait) = prospects(queue, &account.residency);
+            let (has_ready_agent, wait) = prospects(queue, &account);
             let availability =
                 availability(queue, has_ready_agent, listing.missing_cells.is_empty());
             response.set_availability(availability);
@@ -91,12 +91,15 @@ impl Widgets {
     }
 }
 
-/// Returns whether a ready agent may serve a new customer with a residency, and the estimated wait.
-fn prospects(queue: &QueueView, residency: &Residency) -> (bool, Option<WaitEstimate>) {
-    let sites = || residency.sites().map(SiteId::as_str);
-    match queue.residencies.iter().find(|part| part.sites.iter().eq(sites())) {
-        Some(part) => (part.has_ready_agent, part.estimated_wait),
-        None => (queue.staffing.is_some_and(|staffing| staffing.ready > 0), queue.estimated_wait),
+/// Returns whether a ready agent may serve a new customer of an account, and the estimated wait.
+fn prospects(queue: &QueueView, account: &ChannelAccountConfig) -> (bool, Option<WaitEstimate>) {
+    let sites = || account.residency.sites().map(SiteId::as_str);
+    let mut parts = queue.parts.iter().filter(|part| part.channel == account.channel.as_str());
+    let is_anyone_ready = queue.staffing.is_some_and(|staffing| staffing.ready > 0);
+    match parts.find(|part| part.sites.iter().eq(sites())) {
+        Some(part) => (is_anyone_ready && part.has_ready_agent, part.estimated_wait),
+        // Release 0.3.0 lists no parts.
+        None => (is_anyone_ready, queue.estimated_wait),
     }
 }
 

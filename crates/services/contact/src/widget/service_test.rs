@@ -33,7 +33,18 @@ struct Fixture {
 /// Declares an engine that lists the queues once, and then loses its quorum.
 fn engine(handlers: &mut Handlers<AtomicUsize>) {
     handlers.add::<api::ListQueuesRequest>(|calls, _, _| {
-        let queue = api::QueueView { queue: "account-de".to_owned(), ..api::QueueView::default() };
+        // The only ready agent takes mail, and no chats.
+        let part = |channel: &str| api::QueuePartView {
+            channel: channel.to_owned(),
+            has_ready_agent: channel == "email",
+            ..api::QueuePartView::default()
+        };
+        let queue = api::QueueView {
+            queue: "account-de".to_owned(),
+            staffing: Some(api::QueueStaffing { ready: 1, ..api::QueueStaffing::default() }),
+            parts: vec![part("email"), part("web")],
+            ..api::QueueView::default()
+        };
         let listing =
             api::ListQueuesResponse { queues: vec![queue], ..api::ListQueuesResponse::default() };
         let is_first = calls.fetch_add(1, Ordering::Relaxed) == 0;

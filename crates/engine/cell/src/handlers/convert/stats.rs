@@ -4,19 +4,20 @@
 //! under each of the six supported formulas. The underlying counters are maintained by the ACD.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acd::command::{AgentStatus, LeaseState};
 use acd::service_level::service_level_bp;
 use acd::state::indexes::Gauges;
 use acd::state::queue_stats::Totals;
 use proto_api::v1::{
-    CellStats, QueueOverride, QueueStaffing, QueueView, RealtimeStats, ResidencyView, ServiceLevel,
+    CellStats, QueueOverride, QueuePartView, QueueStaffing, QueueView, RealtimeStats, ServiceLevel,
     SiteView, WaitEstimate,
 };
+use router::ewt_estimator::QueuePart;
 use types::ids::{LogIndex, QueueId, SiteId};
-use types::routing_config::{Residency, ServiceLevelDefinition as Definition};
+use types::routing_config::ServiceLevelDefinition as Definition;
 
 use super::StateAt;
 use super::agents::merge_agents;
@@ -48,7 +49,7 @@ fn queue_stats(
         sites.fold(Totals::default(), |sum, site| sum.plus(site))
     };
     let totals = sum(&view.totals);
-    let estimated_wait = next_wait(state, waits, name, Residency::ANYWHERE);
+    let estimated_wait = waits.estimator().usual_wait(&state, state.now(), name).map(wait_estimate);
     let unanswered: u64 = state.unanswered_by_site(name).values().map(|site| site.count).sum();
     Some(QueueView {
         queue: name.to_string(),
@@ -85,7 +86,7 @@ fn queue_stats(
         }),
         staffing: Some(staffing(view.staffing)),
         estimated_wait,
-        residencies: residencies(state, waits, name),
+        parts: parts(state, waits, name),
         recent: Some(recent(&sum(&view.recent), &queue_config.service_level)),
         offer_expiry_spike_ms: view.spike_since.map(|since| state.now().since_ms(since)),
         // Filled in by the caller, which has a wall clock.
@@ -94,34 +95,29 @@ fn queue_stats(
     })
 }
 
-/// Estimates the wait of the next customer to arrive, which is zero if an agent is free.
-fn next_wait(
-    state: StateAt<'_>,
-    waits: &QueuePositions,
-    queue: &QueueId,
-    residency: &Residency,
-) -> Option<WaitEstimate> {
-    waits.estimator().next_wait(&state, state.now(), queue, residency).map(wait_estimate)
-}
+/// Returns a queue's part for the channel and residency of each account, even if none of its customers
+/// waits here: another cell's may need this cell's agents.
+fn parts(state: StateAt<'_>, waits: &QueuePositions, queue: &QueueId) -> Vec<QueuePartView> {
+    let mut waiting = state.waiting_by_part(queue);
 
-/// Returns a queue's part for each residency restriction, even if none of its customers waits here:
-/// another cell's may need this cell's agents.
-fn residencies(state: StateAt<'_>, waits: &QueuePositions, queue: &QueueId) -> Vec<ResidencyView> {
-    let mut waiting = state.waiting_by_residency(queue);
+    // An estimate is costly, and only a widget whose chats start in this queue shows it.
+    let mut entrances = BTreeSet::new();
     for account in state.routing_config().into_iter().flat_map(|it| it.channel_accounts.values()) {
-        waiting.entry(&account.residency).or_default();
+        let key = (&account.channel, &account.residency);
+        waiting.entry(key).or_default();
+        entrances.extend((account.queue == *queue).then_some(key));
     }
 
-    let restricted = waiting.into_iter().filter(|(residency, _)| !residency.is_anywhere());
-    let views = restricted.map(|(residency, gauges)| {
-        let has_ready_agent =
-            waits.estimator().knows_ready_agent(&state, state.now(), queue, residency);
-        ResidencyView {
+    let views = waiting.into_iter().map(|(key @ (channel, residency), gauges)| {
+        let (part, mut estimator) = (QueuePart { queue, channel, residency }, waits.estimator());
+        let wait = entrances.contains(&key).then(|| estimator.next_wait(&state, state.now(), part));
+        QueuePartView {
+            channel: channel.to_string(),
             sites: residency.sites().map(ToString::to_string).collect(),
-            has_ready_agent,
+            has_ready_agent: estimator.knows_ready_agent(&state, state.now(), part),
             waiting: count(gauges.waiting),
             waiting_asynchronous: count(gauges.waiting_asynchronous),
-            estimated_wait: next_wait(state, waits, queue, residency),
+            estimated_wait: wait.flatten().map(wait_estimate),
         }
     });
     views.collect()
@@ -213,12 +209,16 @@ fn add_staffing(sum: &mut QueueView, more: &QueueView) {
     });
 }
 
-/// Adds the restricted customers of the same queue from two cells.
-fn add_residencies(sum: &mut QueueView, more: &QueueView) {
-    // A cell that does not list a restriction, as in release 0.3.0, may have an agent for it.
+/// Adds the parts of the same queue from two cells.
+fn add_parts(sum: &mut QueueView, more: &QueueView) {
+    let is_same = |ours: &QueuePartView, theirs: &QueuePartView| {
+        ours.channel == theirs.channel && ours.sites == theirs.sites
+    };
+
+    // A cell that does not list a part, as in release 0.3.0, may have an agent for it.
     let is_ready = |view: &QueueView| view.staffing.is_some_and(|staffing| staffing.ready > 0);
-    for ours in &mut sum.residencies {
-        let Some(theirs) = more.residencies.iter().find(|theirs| theirs.sites == ours.sites) else {
+    for ours in &mut sum.parts {
+        let Some(theirs) = more.parts.iter().find(|theirs| is_same(ours, theirs)) else {
             ours.has_ready_agent |= is_ready(more);
             continue;
         };
@@ -226,20 +226,35 @@ fn add_residencies(sum: &mut QueueView, more: &QueueView) {
         ours.waiting = ours.waiting.saturating_add(theirs.waiting);
         ours.waiting_asynchronous =
             ours.waiting_asynchronous.saturating_add(theirs.waiting_asynchronous);
-        ours.estimated_wait = longer_wait(ours.estimated_wait, theirs.estimated_wait);
+        ours.estimated_wait = merge_waits(ours.estimated_wait, theirs.estimated_wait, ours.waiting);
     }
 
-    for theirs in &more.residencies {
-        if sum.residencies.iter().all(|ours| ours.sites != theirs.sites) {
+    for theirs in &more.parts {
+        if !sum.parts.iter().any(|ours| is_same(ours, theirs)) {
             let has_ready_agent = theirs.has_ready_agent || is_ready(sum);
-            sum.residencies.push(ResidencyView { has_ready_agent, ..theirs.clone() });
+            sum.parts.push(QueuePartView { has_ready_agent, ..theirs.clone() });
         }
+    }
+}
+
+/// Combines two cells' estimates for the next customer, while `waiting` others wait.
+fn merge_waits(
+    ours: Option<WaitEstimate>,
+    theirs: Option<WaitEstimate>,
+    waiting: u32,
+) -> Option<WaitEstimate> {
+    // An agent who is free at any site takes the next customer.
+    let no_wait = Some(WaitEstimate::default());
+    if waiting == 0 && [ours, theirs].contains(&no_wait) {
+        no_wait
+    } else {
+        longer_wait(ours, theirs)
     }
 }
 
 /// Adds another cell's statistics for the same queue to `sum`.
 fn add_queue(sum: &mut QueueView, more: &QueueView) {
-    add_residencies(sum, more);
+    add_parts(sum, more);
     add_staffing(sum, more);
     for (ours, theirs) in [
         (&mut sum.waiting, more.waiting),
@@ -275,12 +290,7 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
             None => theirs.clone(),
         });
     }
-    // An agent who is free at any site takes the next customer.
-    sum.estimated_wait = if sum.waiting == 0 && sum.agents_free > 0 && !sum.paused {
-        Some(WaitEstimate::default())
-    } else {
-        longer_wait(sum.estimated_wait, more.estimated_wait)
-    };
+    sum.estimated_wait = merge_waits(sum.estimated_wait, more.estimated_wait, sum.waiting);
     sum.offer_expiry_spike_ms = sum.offer_expiry_spike_ms.max(more.offer_expiry_spike_ms);
     // One cell may not have applied a pause or resume yet, so the most recent override wins.
     let last = |view: &QueueView| view.supervisor_override.as_ref().map(|steered| steered.wall_ms);
@@ -484,22 +494,25 @@ mod tests {
     }
 
     #[test]
+    fn agent_who_is_free_only_for_another_channel_does_not_shorten_the_wait() {
+        let wait = Some(WaitEstimate { p50_ms: 60_000, p80_ms: 90_000 });
+        let cell = QueueView { agents_free: 1, estimated_wait: wait, ..QueueView::default() };
+        assert_eq!(merge_queues([vec![cell.clone()], vec![cell]])[0].estimated_wait, wait);
+    }
+
+    #[test]
     fn restricted_customers_are_served_if_any_cell_has_an_agent_for_them() {
         let cell = |waiting, has_ready_agent| QueueView {
             waiting,
             staffing: Some(QueueStaffing { ready: 1, ..QueueStaffing::default() }),
-            residencies: vec![ResidencyView {
-                waiting,
-                has_ready_agent,
-                ..ResidencyView::default()
-            }],
+            parts: vec![QueuePartView { waiting, has_ready_agent, ..QueuePartView::default() }],
             ..QueueView::default()
         };
         let merged = |one, other| merge_queues([vec![one], vec![other]])[0].unserved().waiting;
         assert_eq!(merged(cell(2, false), cell(1, false)), 3);
         assert_eq!(merged(cell(2, false), cell(0, true)), 0);
 
-        let old_release = QueueView { residencies: Vec::new(), ..cell(0, false) };
+        let old_release = QueueView { parts: Vec::new(), ..cell(0, false) };
         assert_eq!(merged(cell(2, false), old_release.clone()), 0);
         assert_eq!(merged(old_release, cell(2, false)), 0);
     }

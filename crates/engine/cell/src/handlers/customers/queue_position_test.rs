@@ -217,5 +217,22 @@ async fn chat_that_no_agent_may_serve_gets_no_estimate() {
     assert_eq!(open_on(&node, "web-cn", "li").await, (1, None));
     let stats = node.leader.local_stats("main").cell_stats(StatsDetail::Totals);
     assert_eq!(stats.queues[0].unserved().waiting, 1);
-    assert_eq!(stats.queues[0].residencies[0].estimated_wait, None);
+    assert_eq!(stats.queues[0].parts[0].estimated_wait, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn chat_is_unserved_until_an_agent_who_takes_chats_is_ready() {
+    let node = TestCell::start_with(|config| {
+        let ana = config.agents.values_mut().next().unwrap();
+        ana.count_max.insert("web".parse().unwrap(), 0);
+    })
+    .await;
+    let queue = || node.leader.local_stats("main").cell_stats(StatsDetail::Totals).queues.remove(0);
+    let _ana = TestAgent::log_in(&node, "ana", "d1").await;
+
+    assert_eq!(open_on(&node, "web-cn", "li").await, (1, None));
+    assert_eq!((queue().unserved().waiting, queue().parts[0].has_ready_agent), (1, false));
+
+    let _bo = TestAgent::log_in(&node, "bo", "d2").await;
+    assert!(queue().parts[0].has_ready_agent);
 }

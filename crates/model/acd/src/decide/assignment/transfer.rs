@@ -8,7 +8,7 @@ use types::routing_config::{QueueConfig, Residency};
 
 use super::eligibility::Work;
 use super::route::{check_routed, record_transfer};
-use crate::agent::capacity::{can_ever_hold, can_take};
+use crate::agent::capacity::can_take;
 use crate::agent::{Agent, Shift};
 use crate::command::fingerprint::{hash_assign, hash_transfer};
 use crate::command::refusal::Refusal;
@@ -381,7 +381,7 @@ fn check_can_ever_take(
     let channel = batch.state.channel(&conversation.channel);
     let ever = batch
         .pending_agent(name)
-        .is_some_and(|agent| can_ever_hold(channel, &agent.profile, &conversation.channel));
+        .is_some_and(|agent| agent.profile.takes_channel(&conversation.channel, channel));
     if ever {
         Ok(())
     } else {

@@ -13,7 +13,6 @@ use std::borrow::Cow;
 use types::ids::{AgentId, Body};
 use types::routing_config::{AgentProfile, QueueConfig, RoutingConfig, VersionedRoutingConfig};
 
-use crate::agent::capacity::can_ever_hold;
 use crate::command::reply::CommandResult;
 use crate::conversation::transcript::{Author, RequeueReason};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
@@ -195,7 +194,7 @@ fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
             let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
             !may_serve(state, config, conversation, name, profile)
-                || !can_ever_hold(channel, profile, &conversation.channel)
+                || !profile.takes_channel(&conversation.channel, channel)
         });
     }
 }

@@ -89,6 +89,22 @@ async fn ticket_stays_with_an_agent_who_is_signed_out_until_a_colleague_is_ready
 }
 
 #[tokio::test(start_paused = true)]
+async fn ticket_is_not_released_for_a_colleague_who_takes_no_mail() {
+    let fixture = Fixture::start();
+    fixture.engine.sign_in(FELIX, true);
+    let id = answered_again(&fixture).await;
+    fixture.node.edit_routing(|routing| {
+        for agent in routing.agents.values_mut() {
+            agent.count_max.insert("email".parse().unwrap(), 0);
+        }
+    });
+
+    pass_minute_by_minute(&fixture, 20).await;
+
+    assert!(!is_offered_to_anyone(&fixture, &id).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn ticket_stays_with_an_agent_who_is_signed_in() {
     let fixture = Fixture::start();
     fixture.engine.sign_in(FELIX, true);

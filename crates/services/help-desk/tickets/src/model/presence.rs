@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kit::agent_profile;
 use proto_api::v1::{AgentSummary, LeaseState};
-use types::routing_config::RoutingConfig;
+use types::routing_config::{AgentProfile, RoutingConfig};
 
 use crate::model::policy::Policy;
 use crate::v1::Ticket;
@@ -66,10 +66,16 @@ impl Policy {
         let Some((config, queue)) = self.routing.as_deref().zip(self.queue(&ticket.queue)) else {
             return false;
         };
+        let account = self.account(&ticket.account);
+        let channel = account.and_then(|account| config.channels.get_key_value(&account.channel));
+        let can_serve = |profile: &AgentProfile| {
+            queue.is_eligible(profile)
+                && channel.is_none_or(|(name, channel)| profile.takes_channel(name, channel))
+        };
+
         self.presence.ready.iter().any(|agent| {
             let profile = agent_profile(config, agent);
-            let is_qualified = profile.is_some_and(|profile| queue.is_eligible(profile))
-                && queue.staff.admits(agent, profile);
+            let is_qualified = profile.is_some_and(can_serve) && queue.staff.admits(agent, profile);
             is_qualified && {
                 let (user, _) = self.names_of_agent(agent);
                 !self.is_absent(&user) && self.may_own(&user, ticket)

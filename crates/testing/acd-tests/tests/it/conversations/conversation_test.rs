@@ -273,6 +273,27 @@ fn unstaffed_queue_opens_conversation_with_notice() {
 }
 
 #[test]
+fn agent_who_never_takes_the_channel_does_not_staff_it_from_format_11() {
+    let mut acd = TestAcd::with(|config| {
+        config.agents.get_mut(&agent("ana")).unwrap().count_max.insert(channel("web"), 0);
+        config.agents.get_mut(&agent("ben")).unwrap().capacity = 10;
+    });
+    let greeting = |acd: &mut TestAcd, customer| {
+        let open = acd.open_command(customer);
+        acd.opened(open).text.to_string()
+    };
+    acd.log_in("ana");
+    acd.log_in("ben");
+    assert_eq!(greeting(&mut acd, "a"), "Welcome");
+
+    acd.submit(Command::RaiseVersion(types::version::VERSION_11)).unwrap();
+    assert_eq!(greeting(&mut acd, "b"), "No agent is here yet");
+
+    acd.activate_config(2, test_config());
+    assert_eq!(greeting(&mut acd, "c"), "Welcome");
+}
+
+#[test]
 fn intake_rules_route_by_language_and_topic() {
     let german = LanguageId::new("de").unwrap();
     let rule = |language, topic: Option<&str>, to| types::routing_config::IntakeRule {

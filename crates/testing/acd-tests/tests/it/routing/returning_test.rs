@@ -51,6 +51,21 @@ fn returning_customer_waits_for_last_agent() {
 }
 
 #[test]
+fn customer_does_not_wait_for_a_last_agent_who_never_takes_their_channel() {
+    let mut acd = sticky(StickyCondition::Ready);
+    let mut config = (**acd.state().routing_config().unwrap()).clone();
+    config.agents.get_mut(&agent("ana")).unwrap().count_max.insert(channel("web"), 0);
+    acd.activate_config(2, config);
+    acd.submit(Command::RaiseVersion(types::version::VERSION_11)).unwrap();
+    acd.log_in("ana");
+    acd.log_in("ben");
+
+    let back = open_returning(&mut acd, "zoe", "ana");
+
+    assert_eq!(acd.offered_to(back).as_deref(), Some("ben"));
+}
+
+#[test]
 fn last_agent_wait_times_out_and_keeps_age() {
     let mut acd = sticky(StickyCondition::Ready);
     acd.log_in("ana");

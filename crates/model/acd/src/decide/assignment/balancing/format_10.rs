@@ -13,7 +13,8 @@ use crate::state::State;
 
 impl State {
     /// Returns true until format 11 is active. Until then, a deferred match holds no agent,
-    /// `waiting_max` counts one cell, and no wait with a time limit is for a busy remote agent.
+    /// `waiting_max` counts one cell, and no wait with a time limit is for a busy remote agent. The
+    /// greeting and last-agent routing also count agents who never take the customer's channel.
     pub fn has_format_10_rules(&self) -> bool {
         self.meta.version < VERSION_11
     }
