@@ -9,6 +9,7 @@ use proto_api::v1::{CellAvailability, ExplainConversationRequest, Refusal};
 use proto_internal::raft::v1::{
     CellLoad, CellLoadRequest, CellLoadResponse, ForwardCall, ForwardStreamRequest,
 };
+use router::reports::CellReport;
 use types::ids::CellId;
 
 use crate::handlers::CellLocator;
@@ -79,8 +80,8 @@ async fn greeting(staffed: Option<CellId>) -> String {
     if let Some(cell) = staffed {
         let other = TestCell::start().await;
         let _ana = TestAgent::log_in(&other, "ana", "d1").await;
-        let report = other.leader.local_stats("other").report();
-        node.leader.local_stats("main").record_report(cell, report);
+        let report = other.leader.read_local(|state| CellReport::read(&state, state.now()));
+        node.leader.wait_estimator().record_report(cell, node.leader.handle.view().now(), report);
     }
     open_conversation(&node, "o1", "li", "hello").await.notice
 }
