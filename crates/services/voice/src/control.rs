@@ -18,7 +18,8 @@ use crate::v1::participation::Role as Part;
 use crate::{Service, engine, v1};
 
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::ControlCallRequest => control(service, request, call).await,
+    v1::ControlCallRequest where cell = cell_of(&request.call_id).ok()
+        => control(service, request, call).await,
 });
 
 async fn control(

@@ -7,7 +7,7 @@
 //!   `admission` stores new calls.
 //! - `flow` has the pure rules, and `layout` derives who hears what. `asterisk` applies that, and
 //!   `engine` talks to the ACD.
-//! - `softphone`, `control`, `outgoing` and `web` serve the RPCs on any node. They change only the record.
+//! - `softphone`, `control`, `outgoing` and `web` serve the RPCs. They change only the record.
 //! - `lines` and `settings` store what admins configure, such as which numbers may be called.
 //! - `audio` has the prompts, and moves recordings from Asterisk into tickets.
 //! - `hotline` distributes calls among the PBXs of the sites.

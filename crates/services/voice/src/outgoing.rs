@@ -9,6 +9,7 @@ use customers::CustomerRequests as _;
 use kit::{
     Address, Headroom, ServiceContext, Transaction, not_allowed, owner, principal, short_hash,
 };
+use platform::outbound::phone;
 use ports::requests::errors::{field_invalid, is_target_unavailable, is_transient, refusal};
 use ports::requests::normalize;
 use proto_api::v1::{ConversationSummary, ErrorReason, OpenRequest, Principal, Refusal};
@@ -23,8 +24,20 @@ use crate::v1::CallDirection;
 use crate::{Service, engine, v1};
 
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::StartCallRequest => start(service, request, call).await,
+    v1::StartCallRequest where cell = expected_cell(&service.context, request, call)
+        => start(service, request, call).await,
 });
+
+/// Returns the cell in which the line keeps the number's calls. For an unusual notation of the number,
+/// it can be another of the line's cells, which only makes the call slower.
+fn expected_cell(
+    context: &ServiceContext,
+    request: &v1::StartCallRequest,
+    rpc: &ForwardCall,
+) -> Option<u32> {
+    let account = choose_line(context, principal(rpc).ok()?, &request.account).ok()?;
+    context.cluster.cell_for_customer(&account, &phone::compact(&request.number)).ok()
+}
 
 async fn start(
     service: &Service,

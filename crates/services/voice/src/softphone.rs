@@ -41,8 +41,10 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::SetSoftphoneRequest => set_softphone(service, request, call).await,
     v1::StartTestCallRequest => start_test_call(service, request, call).await,
     v1::ListCallsRequest => list_calls(&service.context, request, call).await,
-    v1::JoinCallRequest => join(service, request, call).await,
-    v1::MonitorCallRequest => monitor(service, request, call).await,
+    v1::JoinCallRequest where cell = cell_of(&request.call_id).ok()
+        => join(service, request, call).await,
+    v1::MonitorCallRequest where cell = cell_of(&request.call_id).ok()
+        => monitor(service, request, call).await,
 });
 
 /// When each user made their latest test call.
@@ -247,8 +249,12 @@ async fn connect<'a>(
     let leg = browser_leg(context, role, party);
     let mut call = loaded.read.value;
     actions::join(&mut call, leg.clone())?;
+
+    // The relay needs no barrier. Its channel hears nothing until the leg is stored, which a deposed
+    // leader cannot do.
     let server = servers::of_site(context, &call.site)?;
     let answer = sip::relay_offer(service, &server, &call.extension(leg.serial), offer_sdp).await?;
+
     let rule = || async {
         let loaded = Loaded::read(context, call_id).await?;
         let mut call = loaded.read.value.clone();

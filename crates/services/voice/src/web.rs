@@ -26,8 +26,10 @@ const CALLS_PER_CHAT_MAX: usize = 10;
 
 kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::GetWebCallRequest => get(&service.context, request, call).await,
-    v1::StartWebCallRequest => start(service, request, call).await,
-    v1::EndWebCallRequest => end(&service.context, request, call).await,
+    v1::StartWebCallRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => start(service, request, call).await,
+    v1::EndWebCallRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => end(&service.context, request, call).await,
 });
 
 /// A visitor's chat, and its calls.

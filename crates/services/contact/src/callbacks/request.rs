@@ -32,8 +32,26 @@ const FIRST_CHECK_MS: u64 = 60_000;
 
 kit::declare_handlers!(|service: &Callbacks, request, call| {
     v1::GetCallbackOfferRequest => get_offer(service, request, call).await,
-    v1::RequestCallbackRequest => request_callback(service, request, call).await,
+    v1::RequestCallbackRequest where cell = expected_cell(&service.context, request, call)
+        => request_callback(service, request, call).await,
 });
+
+/// Returns the cell of the conversation that a request names, or of the one that it will open.
+fn expected_cell(
+    context: &ServiceContext,
+    request: &v1::RequestCallbackRequest,
+    call: &ForwardCall,
+) -> Option<u32> {
+    if !request.conversation_id.is_empty() {
+        return kit::conversation_cell(&request.conversation_id);
+    }
+
+    let (account, customer) = match CustomerAccess::of(call.principal.as_deref()).ok()? {
+        CustomerAccess::Only(caller) => (&caller.account, &caller.name),
+        CustomerAccess::Any => (&request.account, &request.customer),
+    };
+    context.cluster.cell_for_customer(account, customer).ok()
+}
 
 async fn get_offer(
     service: &Callbacks,

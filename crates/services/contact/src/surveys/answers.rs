@@ -25,13 +25,14 @@ kit::declare_handlers!(|service: &Arc<Surveys>, request, call| {
         let survey = Some(service.show(&Claim::of_link(service, &request.token)?).await?);
         Ok(v1::GetLinkedSurveyResponse { survey })
     },
-    v1::AnswerSurveyRequest => {
+    v1::AnswerSurveyRequest where cell = Some(model::locate(&request.survey_id).ok()?.0) => {
         let claim = Claim::of_caller(&request.survey_id, call)?;
         let given = request.answers.as_ref();
         let survey = Some(service.answer(&claim, &request.request_id, given, call).await?);
         Ok(v1::AnswerSurveyResponse { survey })
     },
-    v1::AnswerLinkedSurveyRequest => {
+    v1::AnswerLinkedSurveyRequest where cell = Some(Claim::of_link(service, &request.token).ok()?.cell)
+        => {
         let claim = Claim::of_link(service, &request.token)?;
         let given = request.answers.as_ref();
         let survey = Some(service.answer(&claim, &request.request_id, given, call).await?);

@@ -23,7 +23,8 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListMcpToolsRequest => service.list_mcp_tools(request, call).await,
     v1::TestBotRequest => Box::pin(service.test(request)).await,
     v1::GetBotChoicesRequest => service.choices(request, call).await,
-    v1::HandOffConversationRequest => service.hand_off(request, call).await,
+    v1::HandOffConversationRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => service.hand_off(request, call).await,
 });
 
 impl Service {
