@@ -181,6 +181,17 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
 }
 
 #[tokio::test]
+async fn restored_node_greets_with_the_port_on_which_it_starts() -> anyhow::Result<()> {
+    let machine = machine_with_backup(true).await?;
+    machine.succeed(&format!("{} --config data/antiphon.toml", restore_command(&machine))).await?;
+
+    let port = testkit::cluster::free_port()?.port();
+    let start = format!("start --data data --port {port}");
+    let mut node = machine.start_until(&start, &format!("http://localhost:{port}")).await?;
+    Ok(node.kill().await?)
+}
+
+#[tokio::test]
 async fn damage_to_any_file_is_refused_before_anything_is_written() -> anyhow::Result<()> {
     for encrypt in [true, false] {
         let machine = machine_with_backup(encrypt).await?;

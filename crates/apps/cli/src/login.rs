@@ -31,7 +31,9 @@ pub async fn login(mut args: LoginArgs) -> Result<Exit, CliError> {
     if let Some(url) = &args.url {
         args.nodes.addr = vec![parse_address(url)];
     }
-    let (name, mut context) = context_for(&args.nodes, &Contexts::load()?)?;
+    let saved = Contexts::load()?;
+    args.nodes = saved.respell(&args.nodes);
+    let (name, mut context) = context_for(&args.nodes, &saved)?;
     let client = sign_in_target(&args.nodes, &context)?.connect()?;
     let session = if args.sso {
         sso::sign_in(&client, args.sso_port).await?

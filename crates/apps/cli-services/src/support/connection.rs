@@ -99,6 +99,7 @@ impl Target {
     }
 
     fn resolve(args: &AddrArgs, saved: &Contexts) -> Result<Self, CliError> {
+        let args = &saved.respell(args);
         let name = args.context.as_ref().or_else(|| saved.matching(&args.addr));
         let context = name.map(|name| saved.get(name)).transpose()?;
         let addresses = match context {
@@ -211,10 +212,27 @@ impl Target {
         } else {
             address
         };
-        let is_plain = written.starts_with(HTTP)
-            || (!written.starts_with(HTTPS) && is_loopback(host) && self.ca_pem.is_none());
-        if is_plain { host.to_owned() } else { format!("{HTTPS}{host}") }
+        if is_plain(written, host, self.ca_pem.is_some()) {
+            host.to_owned()
+        } else {
+            format!("{HTTPS}{host}")
+        }
     }
+}
+
+/// Returns true if `host` is reached in plain text, with the scheme of `written`.
+fn is_plain(written: &str, host: &str, has_ca: bool) -> bool {
+    written.starts_with(HTTP) || (!written.starts_with(HTTPS) && is_loopback(host) && !has_ca)
+}
+
+/// Returns true if two addresses name the same host and port, and agree on TLS.
+pub(crate) fn is_same_endpoint(one: &str, other: &str, has_ca: bool) -> bool {
+    let endpoint = |address: &str| {
+        let host = host_and_port(address).to_ascii_lowercase();
+        let numeric = host.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
+        (is_plain(address, &host, has_ca), numeric.unwrap_or(host))
+    };
+    endpoint(one) == endpoint(other)
 }
 
 /// Returns an address with its port, and without the path of a page. A domain name alone stands for
@@ -288,6 +306,32 @@ mod tests {
         let target = resolve(&[], None).unwrap();
         assert!(!target.may_learn_endpoints());
         assert!(!format!("{target:?}").contains("secret"));
+    }
+
+    #[test]
+    fn other_spelling_of_an_address_is_signed_in_only_if_it_is_the_same_endpoint() {
+        for (signed_in, given, is_same) in [
+            ("http://127.0.0.1:1", "127.0.0.1:1", true),
+            ("127.0.0.1:1", "http://127.0.0.1:1", true),
+            ("http://localhost:1", "127.0.0.1:1", true),
+            ("https://a.example:1", "A.example:1", true),
+            ("http://127.0.0.1:1", "127.0.0.1:2", false),
+            ("http://localhost:1", "127.0.0.2:1", false),
+            ("https://127.0.0.1:1", "127.0.0.1:1", false),
+            ("https://a.example:1", "http://a.example:1", false),
+            ("http://a.example:1", "a.example:1", false),
+        ] {
+            let token = Some(Token("saved".to_owned()));
+            let addresses = vec![signed_in.to_owned()];
+            let context = Context { addresses, token: token.clone(), ..Context::default() };
+            let saved = Contexts { current: None, contexts: [("prod".to_owned(), context)].into() };
+
+            let args = AddrArgs { addr: vec![given.to_owned()], ..AddrArgs::default() };
+            let target = Target::resolve(&args, &saved).unwrap();
+
+            assert_eq!(target.token == token, is_same, "{given} after {signed_in}");
+            assert_eq!(target.addresses, [if is_same { signed_in } else { given }]);
+        }
     }
 
     #[test]

@@ -9,6 +9,8 @@ use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 
+use crate::support::args::AddrArgs;
+use crate::support::connection::is_same_endpoint;
 use crate::support::error::CliError;
 
 /// A bearer token. Its `Debug` output hides the value.
@@ -100,6 +102,25 @@ impl Contexts {
                 .with_reason("CONTEXT_NOT_FOUND")
                 .with_hint("antiphon context list")
         })
+    }
+
+    /// Returns `args` with their addresses as a context spells them, if one has them all. Its token
+    /// then goes only to the addresses at which the user signed in.
+    pub fn respell(&self, args: &AddrArgs) -> AddrArgs {
+        let chosen = args.context.as_ref().or_else(|| self.matching(&args.addr));
+        let others = self.current.iter().chain(self.contexts.keys()).filter(|_| chosen.is_none());
+        let mut contexts =
+            chosen.into_iter().chain(others).filter_map(|name| self.contexts.get(name));
+
+        let respelled = contexts.find_map(|context| {
+            let has_ca = args.ca_file.is_some() || context.ca_file.is_some();
+            let spelling = |given: &String| {
+                let mut own = context.addresses.iter().chain(&context.fallbacks);
+                own.find(|own| is_same_endpoint(own, given, has_ca)).cloned()
+            };
+            args.addr.iter().map(spelling).collect::<Option<Vec<String>>>()
+        });
+        AddrArgs { addr: respelled.unwrap_or_else(|| args.addr.clone()), ..args.clone() }
     }
 
     /// Returns the name of a context that has all of `addresses`, preferring the current one.

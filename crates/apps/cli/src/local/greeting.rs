@@ -4,9 +4,10 @@ use std::io;
 use std::time::Duration;
 
 use admin::cluster_keys::v1::{ListNewSitesRequest, NewSite, NewSiteState};
-use platform::config::ApiTlsMode;
+use platform::config::{ApiTlsMode, Config};
 use server::Node;
 use tokio::time::{sleep, timeout};
+use types::ids::NodeId;
 
 use crate::cluster::new_site;
 
@@ -48,6 +49,7 @@ async fn greet(node: &Node, say: &mut impl Say) -> io::Result<()> {
         let peer = &config.listen.advertise_peer;
         say(&format!("waiting for the other sites; check that they can reach {peer}"))?;
     }
+    wait_until_announced(node, &config).await;
     let url = node.public_address().await;
     let last_progress = if has_joined { follow_copy(node, say).await? } else { None };
     if config.tls.api_mode() == ApiTlsMode::Acme {
@@ -76,6 +78,27 @@ async fn greet(node: &Node, say: &mut impl Say) -> io::Result<()> {
     let token = auth::setup_token(&context.keyring, &context.cluster_id);
     say(&format!("\n{RUNNING} To create the first admin, open this link, which works once:"))?;
     say(&format!("\n  {url}/setup#{token}\n"))
+}
+
+/// Waits until the cluster has recorded the API address of this run. After a restore or a change of the
+/// port, the record has another, which a cluster without a public address would hand out.
+async fn wait_until_announced(node: &Node, config: &Config) {
+    let context = node.service_context();
+    let mut configured = config.listen.advertise_api.clone();
+    if configured.is_empty() {
+        configured = node.addresses().api.to_string();
+    }
+
+    loop {
+        let own = context.addresses().unshared(&context.site, &configured);
+        let state = node.control().latest();
+        let record = state.nodes.get(&NodeId(node.identity().node_id));
+        if record.is_some_and(|record| record.addresses.api == *own.as_ref().unwrap_or(&configured))
+        {
+            return;
+        }
+        sleep(LEADER_POLL).await;
+    }
 }
 
 /// Prints each step of a new site's copy. Returns the line that says that it is ready, or `None` if the
