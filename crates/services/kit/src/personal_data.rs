@@ -73,6 +73,10 @@ pub trait PersonalData: Send + Sync {
 
     /// Deletes the stored data. This is idempotent, and runs within
     /// [`Store::read_write_after_barriers`](crate::Store::read_write_after_barriers).
+    ///
+    /// A person waits for this, and it runs at least twice. It should therefore commit only if it finds
+    /// something, and not once for each record or cell in turn. See
+    /// [`Store::delete_all`](crate::Store::delete_all).
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
 
     /// Returns the request of a ticket, if this service owns the ticket.

@@ -45,7 +45,7 @@ pub async fn list_as_deleted<M: Mirrored>(
     let horizon_id = first.id();
     if context.store.get::<M::Horizon>(cell, &horizon_id).await?.is_none() {
         // There is no precondition, so that a cell's first deletions do not conflict.
-        writes.put(&first);
+        writes.overwrite(&first);
     }
     writes.put(&<M::Deletion as Deletion>::new(id.to_owned(), wall_ms));
     Ok(())

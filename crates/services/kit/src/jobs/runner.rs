@@ -78,7 +78,8 @@ pub trait Worker: Send + Sync + 'static {
     }
 
     /// Returns how long a worker that has caught up lets new events gather. A conversation's events
-    /// come in quick succession, and then need only one transaction.
+    /// come in quick succession, and then need only one transaction. A worker can shorten the time
+    /// while they gather.
     fn gathering_time(&self) -> Duration {
         Duration::ZERO
     }
@@ -383,10 +384,14 @@ impl Runner {
         let mut position = 0;
         let mut is_caught_up = false;
         loop {
-            let gathering_time = worker.gathering_time();
             let has_new_events = position < *replica.records().feed_range().end();
-            if std::mem::take(&mut is_caught_up) && has_new_events && !gathering_time.is_zero() {
-                sleep(gathering_time).await;
+            if std::mem::take(&mut is_caught_up) && has_new_events {
+                let started = Instant::now();
+                while let Some(left) = worker.gathering_time().checked_sub(started.elapsed())
+                    && !left.is_zero()
+                {
+                    sleep(left.min(POLL_INTERVAL)).await;
+                }
             }
             let records = replica.records();
             let feed_end = *records.feed_range().end();

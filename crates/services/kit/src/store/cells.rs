@@ -3,20 +3,25 @@
 //! A response with partial data returns [`Answers::missing_cells`] in a field of that name. A caller
 //! that needs complete data calls [`Answers::require_all`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use ports::requests::errors::{no_routing_config, read_timed_out};
 use proto_api::v1::Refusal;
+use records::Key;
 use tokio::time::timeout;
 
-use crate::{Entity, Scan, Store, group_name};
+use crate::store::Pending;
+use crate::{Entity, Scan, Store, Transaction, group_name};
 
 /// How long a cell may take before it counts as missing. A client waits 5 s for one attempt, so
 /// this leaves enough time to send it the data of the other cells.
 pub const CELL_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS);
 /// [`CELL_WAIT`] in milliseconds, as the deadline of a call to the engine that asks several cells.
 pub const CELL_WAIT_MS: u64 = 3_000;
+/// The records that one transaction of [`Store::delete_all`] deletes.
+const DELETED_PER_COMMIT: usize = 500;
 
 /// The result of asking several groups.
 #[derive(Debug)]
@@ -133,5 +138,30 @@ impl Store {
             all.extend(found.into_iter().map(|entity| (cell, entity)));
         }
         Ok(all)
+    }
+
+    /// Deletes entities from their groups, in all of those at once. Without any, it commits nothing.
+    ///
+    /// # Errors
+    /// Returns a failure to reach one of the groups. Some entities may have been deleted by then.
+    pub fn delete_all<E: Entity>(&self, found: Vec<(u32, E)>) -> Pending<'_, ()> {
+        let mut by_group = BTreeMap::<u32, BTreeSet<Key>>::new();
+        for (group, entity) in found {
+            by_group.entry(group).or_default().insert(Key::new(E::KIND, &entity.id()));
+        }
+        self.delete_keys(by_group)
+    }
+
+    fn delete_keys(&self, by_group: BTreeMap<u32, BTreeSet<Key>>) -> Pending<'_, ()> {
+        let deletions = by_group.into_iter().map(move |(group, keys)| async move {
+            for batch in Vec::from_iter(keys).chunks(DELETED_PER_COMMIT) {
+                let mut writes = Transaction::default();
+                writes.txn.deletes.extend_from_slice(batch);
+                self.commit(group, writes).await?;
+            }
+            Ok::<(), Refusal>(())
+        });
+        let deletions = try_join_all(deletions);
+        Box::pin(async move { deletions.await.map(drop) })
     }
 }
