@@ -47,7 +47,7 @@ const AWAY: usize = 1;
 const SLOW_ROUND_TRIP_MS: u64 = 600;
 /// The token of a development cluster's admin.
 const ADMIN_TOKEN: &str = "dev";
-/// The mails that arrive at once, and then fill the list. At 100 a second, they take 15 round trips.
+/// The mails that arrive at once, and then fill the list.
 const BURST_MAILS: usize = 300;
 /// How long the background work of an action may take.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -65,16 +65,16 @@ const HEARTBEAT: &str = "AgentService/Heartbeat";
 ///
 /// They are today's counts, with a margin for sizes and for the burst. Lower them when a count falls.
 const LIMITS: [(&str, [u64; 5]); 11] = [
-    ("sign_in", [2, 1, 1, 14, 4_000]),
+    ("sign_in", [1, 1, 1, 14, 4_000]),
     ("list_view", [0, 0, 0, 1, 5_000]),
     ("search", [0, 1, 0, 3, 2_000]),
     ("open_mail", [0, 1, 0, 2, 3_000]),
-    ("open_new_chat", [0, 5, 2, 8, 5_000]),
+    ("open_new_chat", [0, 5, 0, 8, 5_000]),
     ("switch_chat", [0, 0, 0, 2, 2_000]),
-    ("reply_own_site", [1, 8, 2, 4, 5_000]),
-    ("reply_other_site", [2, 8, 4, 4, 5_000]),
+    ("reply_own_site", [1, 8, 0, 4, 5_000]),
+    ("reply_other_site", [2, 8, 0, 4, 5_000]),
     ("mail_in", [4, 5, 0, 0, 0]),
-    ("mail_burst", [15, 1_000, 12, 0, 0]),
+    ("mail_burst", [12, 700, 12, 0, 0]),
     ("whole_chat", [1, 38, 0, 42, 8_000]),
 ];
 const COUNT_NAMES: [&str; 5] = ["round_trips", "entries", "quorum_reads", "rpcs", "bytes"];
