@@ -165,6 +165,9 @@ test("a group of unanswered questions becomes sample questions, without personal
     const search = { account: team.account, query, language: "en", submitted: true };
     for (let time = 0; time < 3; time++) await cluster.api("KnowledgeService/SearchHelp", search);
   }
+  await expect
+    .poll(async () => (await cluster.api("KnowledgeService/ListFailedSearches")).groups)
+    .toContainEqual(expect.objectContaining({ count: 9 }));
   await publish(cluster, "pets", {
     title: "Kitten carrier rules",
     body: "A carrier of any size must fit under the seat.",

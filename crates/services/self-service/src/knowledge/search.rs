@@ -212,7 +212,7 @@ impl Knowledge {
         };
         let (found, _) = self.find(search, semantic_scope, turn).await?;
         if request.submitted && !found.iter().any(|hit| hit.is_good) {
-            (self.record_failure(scope, turn.network, "", &request.query, &request.language)).await;
+            self.start_recording(scope, turn.network, "", &request.query, &request.language);
         }
         Ok(found.into_iter().map(|hit| hit.entry).collect())
     }
@@ -322,8 +322,7 @@ impl Knowledge {
         let found = self.search_public(&again).await.unwrap_or_default();
         if found.iter().any(|hit| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT)
         {
-            let scope = Scope::Account(&query.account);
-            self.record_failure(scope, None, &query.customer, &query.text, &query.language).await;
+            self.record_failure(query).await;
         }
     }
 
@@ -345,7 +344,7 @@ impl Knowledge {
         let is_confident =
             |hit: &Found| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
         if query.record_miss && !found.iter().any(is_confident) {
-            (self.record_failure(scope, None, &query.customer, &query.text, &query.language)).await;
+            self.record_failure(query).await;
         }
         let mut matches = Vec::new();
         for found in found {

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::access::visitors::visitor;
 use crate::engine::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options};
+use crate::help_desk::channel_failover::until;
 
 fn article(title: &str, internal: bool) -> api::SaveArticleRequest {
     api::SaveArticleRequest {
@@ -67,7 +68,9 @@ async fn visitor_finds_and_rates_an_article_that_was_published_through_another_n
     let local = client_of(&env, &addresses[..1]);
     let listed = local.call(api::ListArticlesRequest::default()).await.unwrap();
     assert_eq!(listed.articles[0].helpful_votes, 1);
-    let failed = admin.call(api::ListFailedSearchesRequest {}).await.unwrap();
-    assert_eq!(failed.groups[0].searches[0].query, "lost luggage");
+
+    let list = async || admin.call(api::ListFailedSearchesRequest {}).await.unwrap().groups.pop();
+    let failed = until("the failed searches are stored", list).await;
+    assert_eq!((failed.searches[0].query.as_str(), failed.count), ("lost luggage", 3));
     dev.shutdown().await;
 }

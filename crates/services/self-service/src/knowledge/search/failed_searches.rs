@@ -13,9 +13,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use kit::{
     DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData, Redaction, Scan,
-    ServiceContext, Transaction, principal,
+    ServiceContext, Transaction, principal, retry_on_conflict,
 };
 use ports::requests::errors::no_routing_config;
 use ports::requests::normalize;
@@ -30,7 +31,7 @@ use crate::knowledge::search::catalog::Search;
 use crate::knowledge::search::{Scope, grouping, is_current};
 use crate::knowledge::stored::FailedSearch;
 use crate::knowledge::{Knowledge, language, v1};
-use crate::{ArticleMatch, ArticleVerdict};
+use crate::{ArticleMatch, ArticleQuery, ArticleVerdict};
 
 /// At about 300 bytes each, the slots of a cell take 5 MB.
 const SLOTS: u64 = 16_384;
@@ -44,7 +45,7 @@ const DELETIONS_PER_COMMIT: usize = 200;
 const COMMON_COUNT: u32 = 3;
 /// The owners that a query keeps. One that more customers ask is about none of them.
 const OWNERS_MAX: usize = 8;
-/// How long a search waits for its failure to be stored.
+/// How long a bot waits for a failed search to be stored.
 const WRITE_WAIT: Duration = Duration::from_millis(400);
 
 kit::entity!(|search| FailedSearch {
@@ -123,12 +124,16 @@ async fn store_failure(context: &ServiceContext, failed: FailedSearch) -> Result
         // The query stands in for the customer, so that its repeats reach one cell.
         cluster.cell_for_customer(&failed.account, &failed.id())?
     };
-    let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
-    let counted = failed.counted_with(earlier.as_ref().map(|stored| &stored.value));
-    // The count is approximate, so a conflict is not retried.
-    let mut writes = Transaction::default();
-    writes.create_or_update(earlier.as_ref(), &counted).use_headroom(Headroom::None);
-    store.commit(cell, writes).await.map(drop)
+
+    retry_on_conflict!({
+        let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
+        let counted = failed.clone().counted_with(earlier.as_ref().map(|stored| &stored.value));
+        let mut writes = Transaction::default();
+        writes.create_or_update(earlier.as_ref(), &counted).use_headroom(Headroom::None);
+        if store.commit(cell, writes).await?.is_some() {
+            return Ok(());
+        }
+    })
 }
 
 #[dyn_async::dyn_async]
@@ -143,12 +148,7 @@ impl PersonalData for Knowledge {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
-        for (cell, failed) in store.scan_cells::<FailedSearch>(owned_by(subject)).await? {
-            let mut writes = Transaction::default();
-            writes.delete::<FailedSearch>(&failed.id());
-            store.commit(cell, writes).await?;
-        }
-        Ok(())
+        store.delete_all(store.scan_cells::<FailedSearch>(owned_by(subject)).await?).await
     }
 
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
@@ -162,17 +162,29 @@ impl PersonalData for Knowledge {
 }
 
 impl Knowledge {
-    /// Stores a failed search, and waits briefly for that. `customer` is empty if it is unknown.
-    pub(crate) async fn record_failure(
+    /// Stores a customer's failed search. It waits briefly for that, so that an erasure which follows
+    /// finds the search.
+    pub(crate) async fn record_failure(&self, query: &ArticleQuery) {
+        let ArticleQuery { account, customer, text, language, .. } = query;
+        let recording =
+            self.start_recording(Scope::Account(account), None, customer, text, language);
+        if let Some(has_finished) = recording {
+            timeout(WRITE_WAIT, has_finished).await.ok();
+        }
+    }
+
+    /// Stores a failed search in the background, unless it does not count. Returns a channel that
+    /// closes afterward. `customer` is empty if it is unknown.
+    pub(crate) fn start_recording(
         &self,
         scope: Scope<'_>,
         network: Option<IpAddr>,
         customer: &str,
         query: &str,
         tag: &str,
-    ) {
+    ) -> Option<oneshot::Receiver<()>> {
         let account = match scope {
-            Scope::Unknown => return,
+            Scope::Unknown => return None,
             Scope::Unrestricted => "",
             Scope::Account(account) => account,
         };
@@ -180,8 +192,9 @@ impl Knowledge {
         if !query.contains(char::is_alphabetic)
             || self.budgets.failed_searches.charge(network, 1).is_err()
         {
-            return;
+            return None;
         }
+
         let hash = xxhash_rust::xxh3::xxh3_64(format!("{account}\0{query}").as_bytes());
         let failed = FailedSearch {
             slot: (hash % SLOTS) as u32,
@@ -193,6 +206,7 @@ impl Knowledge {
             hash,
             owners: Vec::from_iter((!customer.is_empty()).then(|| identity_id(account, customer))),
         };
+
         let context = self.context.clone();
         let (finished, has_finished) = oneshot::channel::<()>();
         let storing = async move {
@@ -201,9 +215,8 @@ impl Knowledge {
             }
             drop(finished);
         };
-        // The cell's leader may be further away than the search waits.
         self.context.env.edge.spawn("failed search", storing).detach();
-        timeout(WRITE_WAIT, has_finished).await.ok();
+        Some(has_finished)
     }
 
     async fn list_failed(
@@ -258,11 +271,11 @@ impl Knowledge {
         let caller = principal(call)?;
         let store = &self.context.store;
         let queries = BTreeSet::from_iter(&request.queries);
-        let mut refused = None;
+
         // A cell that is down must not keep the others from being cleared.
-        for cell in store.cells() {
-            refused = self.dismiss_in(cell, caller, &queries).await.err().or(refused);
-        }
+        let cells = store.cells().into_iter();
+        let results = join_all(cells.map(|cell| self.dismiss_in(cell, caller, &queries))).await;
+        let refused = results.into_iter().find_map(Result::err);
         refused.map_or(Ok(v1::DismissFailedSearchesResponse {}), Err)
     }
 
