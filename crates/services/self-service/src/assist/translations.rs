@@ -47,8 +47,10 @@ impl From<Translation> for v1::Translation {
 }
 
 kit::declare_handlers!(|assist: &Arc<Assist>, request, call| {
-    v1::TranslateMessageRequest => translate_message(assist, request, call).await,
-    v1::TranslateReplyRequest => translate_reply(assist, request, call).await,
+    v1::TranslateMessageRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => translate_message(assist, request, call).await,
+    v1::TranslateReplyRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => translate_reply(assist, request, call).await,
     v1::ListTranslationsRequest => list(assist, request, call).await,
 });
 
@@ -285,15 +287,12 @@ impl PersonalData for Assist {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for page in self.pages_of(subject).await? {
-            let mut writes = Transaction::default();
-            let (cell, _) = locate_conversation(&page[0].conversation_id)?;
-            for translation in &page {
-                writes.delete::<Translation>(&translation.id());
-            }
-            self.context.store.commit(cell, writes).await?;
+        let mut found = Vec::new();
+        for translation in self.pages_of(subject).await?.into_iter().flatten() {
+            let (cell, _) = locate_conversation(&translation.conversation_id)?;
+            found.push((cell, translation));
         }
-        Ok(())
+        self.context.store.delete_all(found).await
     }
 
     /// The translations of messages are deleted and made again, because they can reword a secret.

@@ -27,8 +27,14 @@ kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::SetProcedureRequest => set(service, request, call).await,
     v1::DeleteProcedureRequest => delete(service, request, call).await,
     v1::ListRunnableProceduresRequest => list_runnable(service, request, call).await,
-    v1::RunProcedureRequest => run(service, request, call).await,
+    v1::RunProcedureRequest where cell = cell_of(service, request)
+        => run(service, request, call).await,
 });
+
+fn cell_of(service: &Service, request: &v1::RunProcedureRequest) -> Option<u32> {
+    let ticket_cell = service.tickets.cell_of(&request.ticket_id);
+    ticket_cell.or_else(|| kit::conversation_cell(&request.conversation_id))
+}
 
 async fn definitions(service: &Service) -> Result<Vec<Stored<Definition>>, Refusal> {
     let scan = Scan::prefix(Definition::KIND, Order::Id, "");
@@ -267,7 +273,7 @@ async fn run(
                 service.count_run(procedure, call).await?;
             }
             admitted.user_display_name.clone_from(&caller.display_name);
-            service.start_run(cell, admitted, Transaction::default()).await?
+            service.start_new_run(cell, admitted, Transaction::default()).await?
         }
         (None, Err(denial)) => return Err(denial_refusal(denial, &request.name)),
     };

@@ -102,6 +102,10 @@ impl Run {
     }
 }
 
+fn erased() -> Refusal {
+    refusal(ErrorReason::Conflict, "the customer's data has been erased")
+}
+
 impl Service {
     /// Commits a run that the gate has admitted together with `writes`, makes its call, and returns
     /// the ended run. A run that exists already is finished instead.
@@ -111,30 +115,39 @@ impl Service {
     pub(crate) async fn start_run(
         &self,
         cell: u32,
-        mut run: Run,
-        mut writes: Transaction,
+        run: Run,
+        writes: Transaction,
     ) -> Result<Run, Refusal> {
         let store = &self.context.store;
-        let exists = store.get::<Run>(cell, &run.run_id).await?.is_some();
-        if !exists {
-            run.attempts = 1;
-            run.started_wall_ms = self.context.now_ms();
-            run.due_wall_ms = run.started_wall_ms + TAKEOVER_MS;
-            writes.create(&run);
-            if run.proof() == Proof::Verified && !run.conversation_id.is_empty() {
-                // Someone else may have entered the conversation since the gate was passed.
-                writes.require_absent::<UnverifiedAccess>(&run.conversation_id);
-            }
+        if store.get::<Run>(cell, &run.run_id).await?.is_none() {
+            return self.start_new_run(cell, run, writes).await;
         }
+
         if !writes.is_empty() && store.commit(cell, writes).await?.is_none() {
             return Err(contended());
         }
-        let ended = if exists {
-            self.finish_run(cell, &run.run_id).await?
-        } else {
-            self.attempt(cell, &run).await?
-        };
-        ended.ok_or_else(|| refusal(ErrorReason::Conflict, "the customer's data has been erased"))
+        self.finish_run(cell, &run.run_id).await?.ok_or_else(erased)
+    }
+
+    /// Like [`Self::start_run`], for a run that the caller has not found. If it exists after all, the
+    /// result is `CONFLICT`.
+    pub(super) async fn start_new_run(
+        &self,
+        cell: u32,
+        mut run: Run,
+        mut writes: Transaction,
+    ) -> Result<Run, Refusal> {
+        run.attempts = 1;
+        run.started_wall_ms = self.context.now_ms();
+        run.due_wall_ms = run.started_wall_ms + TAKEOVER_MS;
+        writes.create(&run);
+        if run.proof() == Proof::Verified && !run.conversation_id.is_empty() {
+            // Someone else may have entered the conversation since the gate was passed.
+            writes.require_absent::<UnverifiedAccess>(&run.conversation_id);
+        }
+
+        self.context.store.commit(cell, writes).await?.ok_or_else(contended)?;
+        self.attempt(cell, &run).await?.ok_or_else(erased)
     }
 
     /// Returns an ended run, after repeating its call if that is necessary and safe. Returns `None`
@@ -315,11 +328,6 @@ impl Service {
                 request.covers(&run.ticket_id) || request.covers(&run.conversation_id)
             });
         }
-        for (cell, run) in runs {
-            let mut writes = Transaction::default();
-            writes.delete::<Run>(&run.run_id);
-            self.context.store.commit(cell, writes).await?;
-        }
-        Ok(())
+        self.context.store.delete_all(runs).await
     }
 }
