@@ -65,6 +65,37 @@ impl Block {
         let is_busy = now_ms.abs_diff(self.reserved_ms) < BUSY_MS;
         if is_busy { (self.size * 2).clamp(BLOCK_SIZE_MIN, BLOCK_SIZE_MAX) } else { BLOCK_SIZE_MIN }
     }
+
+    /// Replaces the block with one that it reserves from a cell's counter.
+    async fn renew(
+        &mut self,
+        context: &ServiceContext,
+        cell: u32,
+        series: &str,
+    ) -> Result<(), Refusal> {
+        let store = &context.store;
+        let era = store.era();
+        let size = self.next_size(context.now_ms());
+        retry_on_conflict!({
+            let read = store.get::<NumberCounter>(cell, series).await?;
+            let counter = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
+            let first = first_free(&counter, era);
+            let advanced = NumberCounter {
+                next: first + size,
+                wall_ms: context.now_ms(),
+                era: era.number().max(counter.era),
+                series: series.to_owned(),
+            };
+
+            let mut writes = Transaction::default();
+            writes.create_or_update(read.as_ref(), &advanced);
+            if store.commit(cell, writes).await?.is_some() {
+                let numbers = first..advanced.next;
+                *self = Self { numbers, era, size, reserved_ms: context.now_ms() };
+                return Ok(());
+            }
+        })
+    }
 }
 
 /// Returns the first number that no node can have issued, also before a restore.
@@ -96,43 +127,28 @@ impl SerialNumbers {
     /// # Errors
     /// Returns a failure to reach the cell, or `CONFLICT` if other nodes kept reserving numbers.
     pub async fn issue(&self, context: &ServiceContext, cell: u32) -> Result<u64, Refusal> {
+        let series = self.series;
         let shared = self.blocks.lock().entry(cell).or_default().clone();
-        let mut block = shared.lock().await;
-        let era = context.store.era();
-        if block.numbers.is_empty() || block.era != era {
-            let size = block.next_size(context.now_ms());
-            let numbers = self.reserve(context, cell, era, size).await?;
-            *block = Block { numbers, era, size, reserved_ms: context.now_ms() };
+        let mut block = shared.lock_owned().await;
+        if block.numbers.is_empty() || block.era != context.store.era() {
+            block.renew(context, cell, series).await?;
         }
         let number = block.numbers.start;
         block.numbers.start += 1;
-        Ok(number)
-    }
 
-    async fn reserve(
-        &self,
-        context: &ServiceContext,
-        cell: u32,
-        era: Era,
-        size: u64,
-    ) -> Result<Range<u64>, Refusal> {
-        let store = &context.store;
-        retry_on_conflict!({
-            let read = store.get::<NumberCounter>(cell, self.series).await?;
-            let counter = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
-            let first = first_free(&counter, era);
-            let advanced = NumberCounter {
-                next: first + size,
-                wall_ms: context.now_ms(),
-                era: era.number().max(counter.era),
-                series: self.series.to_owned(),
+        // The next block is reserved while the caller commits, so that no one waits for two commits.
+        // After a failure, the next caller reserves it.
+        if block.numbers.is_empty() {
+            let owned = context.clone();
+            let renewal = async move {
+                let renewed = block.renew(&owned, cell, series);
+                let renewed = owned.store.as_leader("serial_numbers", cell, renewed).await;
+                owned.tolerate("reserve serial numbers", renewed);
             };
-            let mut writes = Transaction::default();
-            writes.create_or_update(read.as_ref(), &advanced);
-            if store.commit(cell, writes).await?.is_some() {
-                return Ok(first..advanced.next);
-            }
-        })
+            let renewal = context.stop.clone().run_until_cancelled_owned(renewal);
+            context.env.edge.spawn("serial numbers", renewal).detach();
+        }
+        Ok(number)
     }
 }
 

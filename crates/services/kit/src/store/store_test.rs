@@ -66,6 +66,28 @@ async fn concurrent_writes_are_retried_and_repeats_return_the_first_response() {
 }
 
 #[tokio::test]
+async fn continued_transaction_has_the_later_values_and_the_conditions_of_both() {
+    let store = context(platform::memory::env(1), Config::default()).0.store;
+    let counted = |name: &str| {
+        let mut writes = Transaction::default();
+        writes.create(&item(name));
+        let created = writes.written::<Item>().unwrap().remove(0);
+        let mut later = Transaction::default();
+        later.update(&created, &Item { count: 1, ..item(name) }).create(&item("shared"));
+        writes.continue_with(later);
+        writes
+    };
+    assert!(store.commit(1, counted("a")).await.unwrap().is_some());
+    assert_eq!(store.existing::<Item>(1, "a").await.unwrap().value.count, 1);
+    assert_eq!(store.commit(1, counted("b")).await, Ok(None));
+
+    let mut writes = Transaction::default();
+    writes.delete::<Item>("shared");
+    store.commit(1, writes).await.unwrap();
+    assert_eq!(store.commit(1, counted("a")).await, Ok(None));
+}
+
+#[tokio::test]
 async fn write_that_always_conflicts_is_refused_with_a_retry_hint() {
     let store = context(platform::memory::env(1), Config::default()).0.store;
     let call = admin_call(&CloseRequest::default());

@@ -227,6 +227,31 @@ impl Transaction {
         self.may_wait |= other.may_wait;
     }
 
+    /// Returns the entities of one kind that the transaction puts, in that order.
+    ///
+    /// # Errors
+    /// Returns `INTERNAL` if one cannot be decoded.
+    pub fn written<E: Entity>(&self) -> Result<Vec<Stored<E>>, Refusal> {
+        let of_kind = self.txn.puts.iter().filter(|record| record.key.kind() == E::KIND);
+        of_kind.map(Stored::decode).collect()
+    }
+
+    /// Like [`Self::append`], for a transaction that was decided on what this one has
+    /// [written](Self::written). The result has the effect of committing one after the other.
+    pub fn continue_with(&mut self, mut later: Self) {
+        later.txn.preconditions.retain(|required| match required {
+            Precondition::Revision(key, _) | Precondition::Absent(key) => !self.writes_to(key),
+            Precondition::IndexKeyUnused(..) => true,
+        });
+        self.txn.puts.retain(|record| !later.writes_to(&record.key));
+        self.txn.deletes.retain(|key| !later.writes_to(key));
+        self.append(later);
+    }
+
+    fn writes_to(&self, key: &Key) -> bool {
+        self.txn.puts.iter().any(|record| record.key == *key) || self.txn.deletes.contains(key)
+    }
+
     /// Removes the [topic](records::TOPIC_FACT) from an event of the group's feed.
     pub fn redact_event(&mut self, sequence: u64) -> &mut Self {
         self.txn.redacted_events.push(sequence);
@@ -240,7 +265,7 @@ impl Transaction {
         self.use_headroom(Headroom::Reserve)
     }
 
-    /// Lets the commit wait for up to a second, so that it can share another transaction's log entry.
+    /// Lets the commit wait for up to two seconds, so that it can share another one's log entry.
     /// This is for bookkeeping that no person waits for.
     pub fn may_wait(&mut self) -> &mut Self {
         self.may_wait = true;
