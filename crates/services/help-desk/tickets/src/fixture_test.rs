@@ -23,7 +23,7 @@ use types::routing_config::HoursConfig;
 
 use crate::conversation::engine_test::{Engine, declare_reads, declare_writes};
 use crate::edit::Actor;
-use crate::views::node_test::Node;
+use crate::views::node_test::{Node, ticket};
 use crate::{CallFacts, Calls, Shared, Tickets, VisitorAddresses, v1};
 
 /// The account that has the adapter of a messenger.
@@ -37,6 +37,9 @@ pub(crate) const VERA: &str = "vera@example.com";
 
 /// The only queue to which [`GRACE`] and [`FELIX`] do not belong. It is the default of `web-cn`.
 pub(crate) const FOREIGN_QUEUE: &str = "city-zh";
+
+/// A number of tickets that takes several reads.
+pub(crate) const LARGE_BACKLOG: u64 = 2_500;
 
 /// An agent at the site `iad`.
 pub(crate) const GRACE: &str = "grace-miller";
@@ -317,6 +320,14 @@ impl Fixture {
         };
         change(&mut request);
         self.call("root", request).await.unwrap().ticket.unwrap().ticket_id
+    }
+
+    /// Adds unassigned tickets of other customers to cell 1, and awaits the scans that happen once.
+    pub(crate) async fn add_backlog(&self, count: u64) {
+        let numbers = 100_000..100_000 + count;
+        self.node.put(1, numbers.map(|number| ticket(number, "", |_| {}))).await;
+        // The last of them indexes addresses, after a minute.
+        tokio::time::sleep(std::time::Duration::from_secs(70)).await;
     }
 
     /// Creates a ticket that counts as the customer's own request.
