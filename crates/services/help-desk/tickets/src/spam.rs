@@ -1,7 +1,7 @@
 //! Marks tickets as spam, blocks their senders, and undoes both.
 //!
-//! A ticket and its entry of the block list are in different groups. Each has its own receipt and its
-//! own audit entry, so a retry repeats only what is missing.
+//! A ticket and its entry of the block list are in different groups, and commit at the same time. Each
+//! has its own receipt and its own audit entry, so a retry repeats only what is missing.
 //!
 //! Invariant: only a person, or a message in a new conversation, opens a ticket that is spam.
 
@@ -12,13 +12,14 @@ pub(crate) mod portable_blocks;
 mod spam_test;
 pub(crate) mod sweep;
 
+use futures::future::{join, join_all};
 use kit::block_list::{Blocked, phone_digits, visitor_network};
 use kit::recovery::endings::Ending;
 use kit::{
     Address, CELL_WAIT, CONTROL_GROUP, DAY_MS, Entity as _, Order, Scan, Transaction, not_allowed,
     principal,
 };
-use ports::requests::errors::permission_denied;
+use ports::requests::errors::{outcome_unknown, permission_denied};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use tokio::time::timeout;
@@ -34,10 +35,11 @@ const SENDER_BLOCK_MS: u64 = 30 * DAY_MS;
 /// Short, because a network can have many users, and they change.
 const NETWORK_BLOCK_MS: u64 = DAY_MS;
 
+// These run at the edge, which reaches both groups at once. The schema bounds their tickets.
 kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::MarkAsSpamRequest where cell = service.common_cell(request)
+    v1::MarkAsSpamRequest
         => bulk::by_cell(service, request, call, mark_all(service, request, call)).await,
-    v1::RestoreFromSpamRequest where cell = service.common_cell(request)
+    v1::RestoreFromSpamRequest
         => bulk::by_cell(service, request, call, restore_all(service, request, call)).await,
 });
 
@@ -158,10 +160,7 @@ impl Tickets {
             let existing = read.as_ref().map(|read| read.value.clone());
             let mut record = match existing.filter(|record| !record.block().has_expired(now_ms)) {
                 Some(existing) => existing,
-                None => {
-                    self.check_room_for_block()?;
-                    self.new_block(block.clone(), duration_ms, caller)
-                }
+                None => self.new_block(block.clone(), duration_ms, caller),
             };
             let entry = record.block.get_or_insert_default();
             if entry.expires_wall_ms != 0 {
@@ -241,12 +240,19 @@ impl Tickets {
         if block.is_some() && !Box::pin(self.is_attributable(&found.value)).await {
             block = None;
         }
-        if let Some(block) = &block {
-            self.block_sender(cell, block, request, call).await?;
+        if let Some(block) = &block
+            && self.context.store.local_control().get::<BlockRecord>(&block.id)?.is_none()
+        {
+            self.check_room_for_block()?;
         }
+
         let block_id = block.as_ref().map_or("", |block| block.id.as_str());
         let rule = || async {
             let (_, found) = self.read(id).await?;
+            // The entry's sweep may have been faster, and an edit would conflict with its effects.
+            if found.value.spam.as_ref().is_some_and(|mark| mark.block_id == block_id) {
+                return Ok((Transaction::default(), ()));
+            }
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
             edit.require_editable()?;
@@ -256,7 +262,9 @@ impl Tickets {
             Ok((writes, ()))
         };
         let request_id = policy::hash(&[&request.request_id, id]);
-        self.context.store.write(call, cell, &request_id, rule).await?;
+        let marking = self.context.store.write(call, cell, &request_id, rule);
+        let blocking = block.iter().map(|block| self.block_sender(cell, block, request, call));
+        with_entries(marking, blocking.collect()).await?;
         Ok(block.is_some())
     }
 
@@ -292,18 +300,23 @@ impl Tickets {
         let store = &self.context.store;
         let (cell, found) = self.visible(id, caller).await?;
         let mut is_still_blocked = false;
+        let mut lifted = Vec::new();
         for block_id in found.value.ticket().block_ids() {
             let Some(entry) = store.get_or_local::<BlockRecord>(&block_id).await? else {
                 continue;
             };
             if found.value.ticket().spam && is_lifted_with(&entry.value, id, caller) {
-                self.unblock_sender(cell, &block_id, request, call).await?;
+                lifted.push(block_id);
             } else {
                 is_still_blocked |= !entry.value.block().has_expired(self.context.now_ms());
             }
         }
         let rule = || async {
             let (_, found) = self.read(id).await?;
+            // The entry's sweep may have been faster, and an edit would conflict with its effects.
+            if !found.value.ticket().spam {
+                return Ok((Transaction::default(), ()));
+            }
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
             edit.restore_from_spam();
@@ -312,9 +325,22 @@ impl Tickets {
             Ok((writes, ()))
         };
         let request_id = policy::hash(&[&request.request_id, id]);
-        store.write(call, cell, &request_id, rule).await?;
+        let restoring = store.write(call, cell, &request_id, rule);
+        let lifting = lifted.iter().map(|id| self.unblock_sender(cell, id, request, call));
+        with_entries(restoring, lifting.collect()).await?;
         Ok(is_still_blocked)
     }
+}
+
+/// Awaits the change of a ticket and those of its entries at the same time.
+async fn with_entries(
+    ticket: impl Future<Output = Result<(), Refusal>>,
+    entries: Vec<impl Future<Output = Result<(), Refusal>>>,
+) -> Result<(), Refusal> {
+    let (ticket, entries) = join(ticket, join_all(entries)).await;
+    ticket?;
+    // The ticket has changed, which any other refusal would deny.
+    if entries.iter().any(Result::is_err) { Err(outcome_unknown()) } else { Ok(()) }
 }
 
 /// Returns a request's ticket IDs in the canonical form.
@@ -335,7 +361,7 @@ async fn mark_all(
     for id in &ids {
         steps.push(service.mark_one(id, request, call));
     }
-    let (done, failures) = bulk::partition(&ids, bulk::run(steps).await);
+    let (done, failures) = bulk::partition(&ids, join_all(steps).await);
     let blocked = done.iter().filter(|is_blocked| **is_blocked).count() as u32;
     Ok(v1::MarkAsSpamResponse { marked: done.len() as u32, blocked, failures })
 }
@@ -350,7 +376,7 @@ async fn restore_all(
     for id in &ids {
         steps.push(service.restore_one(id, request, call));
     }
-    let (done, failures) = bulk::partition(&ids, bulk::run(steps).await);
+    let (done, failures) = bulk::partition(&ids, join_all(steps).await);
     let still_blocked = done.iter().filter(|is_blocked| **is_blocked).count() as u32;
     Ok(v1::RestoreFromSpamResponse { restored: done.len() as u32, still_blocked, failures })
 }

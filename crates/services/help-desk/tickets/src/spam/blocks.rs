@@ -28,7 +28,7 @@ use crate::v1::{self, Block, BlockKind};
 use crate::{Shared, Tickets};
 
 /// The length of the list. Every node keeps it in memory, at about 600 bytes for an entry.
-const BLOCKS_MAX: usize = 20_000;
+const BLOCKS_MAX: u64 = 20_000;
 const PAGE: PageLimits = PageLimits { default: 100, max: 100 };
 
 kit::declare_handlers!(|service: &Shared, request, call| {
@@ -61,7 +61,7 @@ impl Tickets {
     /// Checks that the list has room. Concurrent requests can exceed the limit by their own number.
     pub(crate) fn check_room_for_block(&self) -> Result<(), Refusal> {
         let control = self.context.store.local_control().0;
-        if control.of_kind(BLOCK_KIND).count() < BLOCKS_MAX {
+        if control.usage_of(BLOCK_KIND).records < BLOCKS_MAX {
             return Ok(());
         }
         Err(not_allowed(format!("the block list already has {BLOCKS_MAX} entries; remove some")))

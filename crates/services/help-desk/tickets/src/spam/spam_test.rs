@@ -7,7 +7,7 @@ use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 
 use crate::edit::service_test::DAY;
-use crate::fixture_test::{Fixture, GRACE, address, staff};
+use crate::fixture_test::{Fixture, GRACE, LARGE_BACKLOG, address, staff};
 use crate::reply::mail_test::{ANN, deliver, mail};
 use crate::rules::rules_test::{condition, rule, tagging};
 use crate::v1::{TicketStatus as Status, *};
@@ -106,6 +106,48 @@ async fn cleanup_covers_a_network_and_the_undo_restores_it() {
         let ticket = fixture.ticket(id).await;
         assert!(ticket.is_workable() && ticket.awaits_reply && !ticket.spam, "{id}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cleanup_of_an_address_finds_its_aliases_and_reads_no_other_senders() {
+    let mut reads = Vec::new();
+    for others in [1, LARGE_BACKLOG] {
+        let fixture = Fixture::start();
+        let mut ids = Vec::new();
+        for sender in ["eve+a@example.com", "eve+b@example.com", "eve@example.com"] {
+            let envelope = mail(sender, "Buy-now", |_| {});
+            ids.push(deliver(&fixture, sender, &format!("mail:{sender}"), envelope).await);
+        }
+        fixture.add_backlog(others).await;
+
+        let before = fixture.memory.groups[1].quorum_reads();
+        let outcome = fixture.call("root", mark(&ids[0], SpamBlock::Sender)).await.unwrap();
+        assert_eq!(outcome.blocked, 1);
+        fixture.pass(0).await;
+        reads.push(fixture.memory.groups[1].quorum_reads() - before);
+        for id in &ids {
+            assert!(fixture.ticket(id).await.spam, "{id}");
+        }
+    }
+    assert_eq!(reads[0], reads[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn spam_whose_block_has_failed_has_an_unknown_outcome_and_a_retry_adds_the_block() {
+    let fixture = Fixture::start();
+    let eve = visitor_at(&fixture, "192.0.2.1");
+    let (_, id) = chat(&fixture, &eve).await;
+    let request =
+        MarkAsSpamRequest { request_id: "once".to_owned(), ..mark(&id, SpamBlock::Sender) };
+
+    fixture.memory.groups[0].set_quorum(false);
+    let outcome = fixture.call(GRACE, request.clone()).await.unwrap();
+    assert_eq!(outcome.failures[0].reason, "OUTCOME_UNKNOWN");
+
+    fixture.memory.groups[0].set_quorum(true);
+    let outcome = fixture.call(GRACE, request).await.unwrap();
+    assert_eq!((outcome.marked, outcome.blocked), (1, 1));
+    assert!(!is_admitted(&fixture, &eve));
 }
 
 #[tokio::test(start_paused = true)]
