@@ -32,7 +32,7 @@ use prost::Message as _;
 use proto_api::rpc::encode;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use self::changes::ChangeReader;
@@ -61,6 +61,8 @@ pub(crate) struct Inbox {
     streams: Mutex<Streams>,
     /// True while the watcher runs and has tried to read every cell.
     is_ready: watch::Sender<bool>,
+    /// Wakes the watcher after the first read of a cell, so that no stream waits for its next tick.
+    follower_started: Notify,
     changes: ChangeReader,
     recent: Mutex<RecentChanges>,
     viewer_changes: Mutex<topics::ViewerChanges>,
@@ -83,6 +85,7 @@ pub(crate) fn register(service: &Shared, registry: &mut Registry) {
         service: service.clone(),
         streams: Mutex::default(),
         is_ready: watch::Sender::new(false),
+        follower_started: Notify::new(),
         changes: ChangeReader::default(),
         recent: Mutex::default(),
         viewer_changes: Mutex::default(),

@@ -84,7 +84,10 @@ impl Follower {
                 }
                 Err(_) => RETRY_PAUSE,
             };
-            self.status.lock().has_started = true;
+            let had_started = std::mem::replace(&mut self.status.lock().has_started, true);
+            if !had_started {
+                self.inbox.follower_started.notify_one();
+            }
             sleep(pause).await;
         }
     }

@@ -70,6 +70,7 @@ pub(super) async fn run(inbox: Arc<Inbox>) {
         tokio::select! {
             biased;
             () = service.context.stop.cancelled() => return,
+            () = watcher.inbox.follower_started.notified() => {}
             () = sleep(TICK_INTERVAL) => {}
         }
     }
