@@ -141,10 +141,11 @@ pub trait Threads: Send + Sync {
     /// reaction. It does not reopen the ticket. This is idempotent by the message's ID.
     async fn add_without_reopening(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal>;
 
-    /// Adds a staff user's message that the caller sends itself, such as a template, and returns its
-    /// sequence number. This is idempotent by `message_id`.
+    /// Adds a staff user's message that the caller sends itself, such as a template, to a transaction
+    /// of the ticket's cell. Returns its sequence number. This is idempotent by `message_id`.
     async fn add_sent(
         &self,
+        writes: &mut Transaction,
         id: &str,
         message_id: &str,
         user: &str,
@@ -165,7 +166,12 @@ pub trait Threads: Send + Sync {
         along: Option<(u32, &Transaction)>,
     ) -> Result<bool, Refusal>;
 
-    /// Records that replies go to another channel. A chat's replies enter the outbox only while they
-    /// go to an external channel.
-    async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal>;
+    /// Records that replies go to another channel, in a transaction of the ticket's cell. A chat's
+    /// replies enter the outbox only while they go to an external channel.
+    async fn change_channel(
+        &self,
+        writes: &mut Transaction,
+        id: &str,
+        changes: &[ChannelChange],
+    ) -> Result<(), Refusal>;
 }

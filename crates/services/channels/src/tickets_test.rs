@@ -164,7 +164,14 @@ impl Threads for World {
         Ok(())
     }
 
-    async fn add_sent(&self, id: &str, _: &str, _: &str, _: &str) -> Result<u32, Refusal> {
+    async fn add_sent(
+        &self,
+        _: &mut kit::Transaction,
+        id: &str,
+        _: &str,
+        _: &str,
+        _: &str,
+    ) -> Result<u32, Refusal> {
         Ok(self.ticket(id, Ticket::next_sequence))
     }
 
@@ -194,10 +201,17 @@ impl Threads for World {
         Ok(false)
     }
 
-    async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal> {
+    async fn change_channel(
+        &self,
+        _: &mut kit::Transaction,
+        id: &str,
+        changes: &[ChannelChange],
+    ) -> Result<(), Refusal> {
         self.ticket(id, |ticket| {
-            if change.version as usize > ticket.causes.len() {
-                ticket.causes.push(change.cause);
+            for change in changes {
+                if change.version as usize > ticket.causes.len() {
+                    ticket.causes.push(change.cause);
+                }
             }
         });
         Ok(())

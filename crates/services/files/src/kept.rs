@@ -185,6 +185,22 @@ impl Files {
         Err(not_found(File::KIND, id))
     }
 
+    /// Describes a file that [`Self::keep`] would accept.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the owner has no such file.
+    pub async fn attachment(&self, owner: &Address, id: &str) -> Result<Attachment, Refusal> {
+        let owner = self.owner(owner)?;
+        let key = record_id(&owner, id)?;
+        for &cell in &owner.cells {
+            let found = self.context.store.get::<File>(cell, &key).await?;
+            if let Some(found) = found.filter(|found| found.value.is_complete) {
+                return Ok(found.value.to_attachment());
+            }
+        }
+        Err(not_found(File::KIND, id))
+    }
+
     /// Checks that a caller who names an owner's file only by its ID may read it. An ID is a hash of
     /// the content, and grants nothing: staff must have uploaded the file, or see a ticket that keeps
     /// it.
@@ -217,10 +233,17 @@ impl Files {
         writes: &mut Transaction,
         cell: u32,
         owner: &Address,
-        ids: Vec<String>,
+        mut ids: Vec<String>,
         ticket_id: &str,
     ) -> Result<Vec<String>, Refusal> {
         let owner = model::owner_hash(owner);
+        // The stored version must not replace one that the transaction writes for this ticket.
+        for Stored { value: file, .. } in writes.written::<File>()? {
+            if file.owner == owner && file.ticket_ids.iter().any(|other| other == ticket_id) {
+                ids.retain(|id| *id != file.sha256);
+            }
+        }
+
         let keys = Vec::from_iter(ids.iter().map(|id| model::file_id(&owner, id)));
         let reads = keys.iter().map(|key| self.context.store.get::<File>(cell, key));
         let mut others = Vec::new();
@@ -262,7 +285,7 @@ impl Files {
             AssetKind::ReplyFile => ("file", Vec::new(), "allowed"),
         };
         let types = types.into_iter().map(str::to_owned).collect();
-        let description = self.describe(name, &bytes, types).await;
+        let description = self.examine(name, &bytes, types).await;
         let description =
             description.ok_or_else(|| not_allowed(format!("the file is not {expected}")))?;
         self.store_checked(&self.asset_grant(kind)?, description, bytes).await

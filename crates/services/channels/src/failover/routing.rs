@@ -5,11 +5,11 @@
 
 use customers::CustomerProfile;
 use kit::wording::locales;
-use kit::{Address, Stored, Transaction};
+use kit::{Address, Stored, Transaction, retry_on_conflict};
 use proto_api::v1::Refusal;
 
 use crate::accounts::health::event;
-use crate::model::{WEEK_MS, hash, identity_id, queued_id};
+use crate::model::{WEEK_MS, hash, identity_id, queued_id, ticket_cell};
 use crate::service::Channels;
 use crate::stored::{Alias, Health, Purpose, Queued, Routing};
 use crate::tokens::{RESUME_TTL_MS, Resume};
@@ -238,21 +238,41 @@ impl Channels {
 
     /// Adds the changes of a route to the ticket's timeline. This is idempotent.
     pub(crate) async fn report_changes(&self, routing: &Routing) -> Result<(), Refusal> {
-        let tickets = self.tickets.get()?;
+        retry_on_conflict!({
+            let mut writes = Transaction::default();
+            self.report_changes_in(&mut writes, routing).await?;
+            let Some(cell) = ticket_cell(&routing.ticket_id).filter(|_| !writes.is_empty()) else {
+                return Ok(());
+            };
+            if self.context.store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        })
+    }
+
+    /// Like [`Self::report_changes`], in a transaction of the ticket's cell.
+    pub(crate) async fn report_changes_in(
+        &self,
+        writes: &mut Transaction,
+        routing: &Routing,
+    ) -> Result<(), Refusal> {
+        let mut changes = Vec::new();
         for (version, change) in routing.changes_after(routing.reported_version) {
             let from = change.from.clone().unwrap_or_else(|| self.route_to(&routing.owner()));
             let to = change.to.clone().unwrap_or_default();
-            let change = ChannelChange {
+            changes.push(ChannelChange {
                 version,
                 from: from.display_name,
                 to: to.display_name,
                 to_account: if to.is_widget { String::new() } else { to.account },
                 cause: change.cause_name(),
                 by: change.by.clone(),
-            };
-            tickets.change_channel(&routing.ticket_id, &change).await?;
+            });
         }
-        Ok(())
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.tickets.get()?.change_channel(writes, &routing.ticket_id, &changes).await
     }
 
     /// Returns true if an external route would take a message now.

@@ -8,14 +8,14 @@ use kit::{
     require, retry_on_conflict, sees_everything,
 };
 use ports::requests::errors::{field_invalid, not_found, permission_denied, refusal};
-use ports::requests::validate;
+use ports::requests::{normalize, validate};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{
     ConversationState, ErrorReason, KeepWaitingRequest, OpenRequest, Refusal, Role,
 };
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::model::{WEEK_MS, hash, identity};
+use crate::model::{WEEK_MS, hash, identity, ticket_cell};
 use crate::service::{Channels, no_adapter, value_or_default};
 use crate::stored::{
     Account, DedupMarker, LastInbound, OutboxTask, Purpose, RedeemedLink, Routing,
@@ -54,13 +54,38 @@ impl Rpc for GetTicketRequest {
 
 kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::GetDeliveryRequest => get(service, request, call).await,
-    v1::MoveConversationRequest => move_conversation(service, request, call).await,
-    v1::SendTemplateRequest => send_template(service, request, call).await,
-    v1::StartConversationRequest => start(service, request, call).await,
-    v1::SendResumeLinkRequest => send_link(service, request, call).await,
+    v1::MoveConversationRequest
+        where cell = named_cell(service, &request.ticket_id, &request.conversation_id)
+        => move_conversation(service, request, call).await,
+    v1::SendTemplateRequest
+        where cell = named_cell(service, &request.ticket_id, &request.conversation_id)
+        => send_template(service, request, call).await,
+    v1::StartConversationRequest where cell = recipient_cell(service, request)
+        => start(service, request, call).await,
+    v1::SendResumeLinkRequest
+        where cell = named_cell(service, &request.ticket_id, &request.conversation_id)
+        => send_link(service, request, call).await,
     v1::FindMovedConversationRequest => find_moved(service, request, call).await,
-    v1::RedeemResumeLinkRequest => redeem(service, request).await,
+    v1::RedeemResumeLinkRequest where cell = link_cell(service, &request.token)
+        => redeem(service, request).await,
 });
+
+/// Returns the cell of the ticket or the conversation that a request names.
+fn named_cell(service: &Channels, ticket_id: &str, conversation_id: &str) -> Option<u32> {
+    // The handler refuses a ticket whose cell does not exist.
+    let of_ticket = ticket_cell(ticket_id)
+        .filter(|cell| *cell != kit::CONTROL_GROUP && !service.context.store.lacks_cell(*cell));
+    of_ticket.or_else(|| kit::conversation_cell(conversation_id))
+}
+
+fn recipient_cell(service: &Channels, request: &v1::StartConversationRequest) -> Option<u32> {
+    service.cell_of(&identity(&request.account, &normalize::customer(&request.address))).ok()
+}
+
+/// Returns the cell of the conversation that a resume link opens, if its token is valid.
+fn link_cell(service: &Channels, token: &str) -> Option<u32> {
+    kit::conversation_cell(&Resume::verify(&service.context, token).ok()?.conversation_id)
+}
 
 /// Derives an ID from a request ID, so that the requests of two callers never collide.
 fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
@@ -315,22 +340,19 @@ async fn move_conversation(
         let needs_waiting = !to.is_widget && thread.is_conversation_open;
         let change =
             RouteChange { by: by.clone(), ..service.change_to(to, RouteChangeCause::Staff) };
-        let writes = service.choose_route(&thread, change).await?;
+        let mut writes = service.choose_route(&thread, change).await?;
         if needs_waiting {
             service.keep_waiting(&thread.conversation_id).await?;
+        }
+        // The caller's next reply must take the new route.
+        for routing in writes.written::<Routing>()? {
+            service.report_changes_in(&mut writes, &routing.value).await?;
         }
         Ok((writes, ()))
     };
     service.context.store.write(call, thread.cell, &request.request_id, rule).await?;
-    let mut response = v1::MoveConversationResponse::default();
-    // The caller's next reply must take the new route. After a failure, the outbox repeats this.
-    if let Ok(routing) = service.routing(&thread).await {
-        service
-            .context
-            .tolerate("report a ticket's new route", service.report_changes(&routing).await);
-        response.route = routing.route;
-    }
-    Ok(response)
+    let routing = service.routing(&thread).await;
+    Ok(v1::MoveConversationResponse { route: routing.ok().and_then(|routing| routing.route) })
 }
 
 async fn send_template(
@@ -363,7 +385,9 @@ async fn decide_template(
     let text = template.filled_text();
     let tickets = service.tickets.get()?;
     let user = &principal(call)?.name;
-    let sequence = tickets.add_sent(&thread.ticket_id, &message_id, user, &text).await?;
+    let mut writes = Transaction::default();
+    let sequence =
+        tickets.add_sent(&mut writes, &thread.ticket_id, &message_id, user, &text).await?;
     let mut queued = service.to_queued(&OutboxMessage {
         thread: thread.ticket_id,
         sequence,
@@ -375,7 +399,6 @@ async fn decide_template(
     });
     queued.set_purpose(Purpose::Template);
     queued.content.get_or_insert_default().template = Some(template.into());
-    let mut writes = Transaction::default();
     service.add_to_outbox(writes.use_reserve(), &queued);
     Ok((writes, v1::SendTemplateResponse { sequence }))
 }

@@ -119,6 +119,12 @@ impl Channels {
         self.enqueue(writes, &mail);
     }
 
+    /// Returns the cell that records the use of a link, if its token is valid.
+    pub fn cell_of_portal_link(&self, token: &str) -> Option<u32> {
+        let token = self.context.verify_token(PURPOSE, token).ok()?;
+        Some(Grant::decode(token.payload.as_slice()).ok()?.cell)
+    }
+
     /// Uses a link up. A repeat with the same `request_id` succeeds until the link expires.
     ///
     /// # Errors

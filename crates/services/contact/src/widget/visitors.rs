@@ -3,13 +3,11 @@
 //! The engine decides who may see a conversation, so each handler first reads it as the caller. The
 //! details are kept for as long as transcripts.
 
-use std::collections::BTreeMap;
-
-use customers::GivenAddress;
+use customers::{GivenAddress, forget_in_each};
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
     Address, AddressHolder, AddressUse, DataSubject, Entity as _, PersonalData, Redaction,
-    ServiceContext, Stored, Transaction, contended, locate_conversation,
+    ServiceContext, Stored, Transaction, locate_conversation,
 };
 use ports::requests::errors::{field_invalid, internal, is_conversation_gone};
 use ports::requests::validate;
@@ -131,13 +129,9 @@ impl PersonalData for Widgets {
     }
 
     async fn forget(&self, address: &str) -> Result<(), Refusal> {
-        for (cell, found) in customers::with_address::<Visitor>(&self.context, address).await? {
-            let mut writes = Transaction::default();
-            writes.update(&found, &Visitor { email: String::new(), ..found.value.clone() });
-            writes.use_reserve();
-            self.context.store.commit(cell, writes).await?.ok_or_else(contended)?;
-        }
-        Ok(())
+        let without_address =
+            |visitor: &Visitor| Visitor { email: String::new(), ..visitor.clone() };
+        forget_in_each(&self.context, address, without_address).await
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
@@ -145,15 +139,9 @@ impl PersonalData for Widgets {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let mut by_cell: BTreeMap<u32, Transaction> = BTreeMap::new();
-        for id in &subject.conversation_ids {
-            let cell = validate::conversation(id)?.cell.0;
-            by_cell.entry(cell).or_default().delete::<Visitor>(id);
-        }
-        for (cell, writes) in by_cell {
-            self.context.store.commit(cell, writes).await?;
-        }
-        Ok(())
+        let store = &self.context.store;
+        let visitors = store.get_by_conversation::<Visitor>(&subject.conversation_ids).await?;
+        store.delete_all(visitors).await
     }
 
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {
@@ -196,10 +184,14 @@ pub(crate) async fn set(
         visitor.time_zone.clone_from(&details.time_zone);
 
         // Not every page of a site names the visitor.
+        let mut writes = Transaction::default();
         if !details.email.is_empty() && details.email != visitor.email {
             let sends_link = is_left_waiting(widgets, &conversation).await;
             let is_first = visitor.email.is_empty();
-            widgets.tickets.offer_address(&id, &details.email, is_first, sends_link, call).await?;
+            writes = widgets
+                .tickets
+                .offer_address(&id, &details.email, is_first, sends_link, call)
+                .await?;
             visitor.email.clone_from(&details.email);
         }
         if let Some(form) = &details.form {
@@ -207,7 +199,6 @@ pub(crate) async fn set(
             visitor.complete_form(appearance, form, context.now_ms())?;
         }
 
-        let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &visitor);
         Ok((writes, v1::SetVisitorDetailsResponse {}))
     };

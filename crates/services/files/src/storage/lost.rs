@@ -102,14 +102,18 @@ impl Files {
         mut files: Vec<Stored<File>>,
     ) -> Result<Vec<Stored<File>>, Refusal> {
         files.retain(|file| file.value.belongs_on_disks());
-        for node in self.context.cluster.nodes() {
-            if !node.is_reachable {
-                files.retain(|file| !file.value.holders.contains(&node.name));
-            } else if !files.is_empty() {
-                let blobs = files.iter().map(|file| file.value.blob.clone()).collect();
-                let missing = self.missing_on(&node.name, blobs).await?;
-                files.retain(|file| missing.contains(&file.value.blob));
-            }
+        let (reachable, silent): (Vec<_>, Vec<_>) =
+            self.context.cluster.nodes().into_iter().partition(|node| node.is_reachable);
+        files.retain(|file| silent.iter().all(|node| !file.value.holders.contains(&node.name)));
+        if files.is_empty() {
+            return Ok(files);
+        }
+
+        let blobs = Vec::from_iter(files.iter().map(|file| file.value.blob.clone()));
+        let asks =
+            Vec::from_iter(reachable.iter().map(|node| self.missing_on(&node.name, blobs.clone())));
+        for missing in try_join_all(asks).await? {
+            files.retain(|file| missing.contains(&file.value.blob));
         }
         Ok(files)
     }

@@ -367,6 +367,8 @@ async fn reply(
         let given = public_comment(ports::requests::link_tokens::hide(&request.text), file_ids);
         let mut message = service.checked_comment(ticket, &given, false, caller).await?;
         message.message_id.clone_from(&request.request_id);
+        // The files must outlast a copy that is delayed.
+        service.keep_existing(&owner, &message.to_entry(), &ticket.ticket_id).await?;
         let sent = service.send_as_customer(&ticket.ticket_id, &message, caller.verified);
         Box::pin(sent).await?;
         let mut writes = Transaction::default();

@@ -117,6 +117,8 @@ impl Tickets {
     /// address can receive nothing. Without `sends_link`, the link waits for an unread reply.
     ///
     /// If it `is_first` in its conversation, it also replaces an address that a new ticket has inherited.
+    ///
+    /// Returns writes that the caller must commit in the conversation's cell.
     pub async fn offer_address(
         &self,
         conversation_id: &str,
@@ -124,7 +126,7 @@ impl Tickets {
         is_first: bool,
         sends_link: bool,
         call: &ForwardCall,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Transaction, Refusal> {
         Box::pin(self.take_offered_address(conversation_id, address, is_first, sends_link, call))
             .await
     }

@@ -39,7 +39,9 @@ const LISTED_MAX: usize = 100;
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListTicketNotificationsRequest => list(service, call).await,
-    v1::MarkTicketNotificationsReadRequest => mark_read(service, request, call).await,
+    v1::MarkTicketNotificationsReadRequest
+        where cell = kit::conversation_cell(&request.ticket_id).or(service.cell_of(&request.ticket_id))
+        => mark_read(service, request, call).await,
 });
 
 impl Edit<'_> {

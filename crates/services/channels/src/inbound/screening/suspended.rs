@@ -53,8 +53,12 @@ const UNLISTED_ADVICE: &str = "Other mail still arrives. Delete or release suspe
 kit::declare_handlers!(|service: &Arc<Channels>, request, call| {
     v1::ListSuspendedMessagesRequest => list(service, request, call).await,
     v1::GetSuspendedMessageRequest => get(service, request, call).await,
-    v1::ReleaseSuspendedMessageRequest => release(service, request, call).await,
-    v1::DeleteSuspendedMessageRequest => delete(service, request, call).await,
+    // Allowing the sender also writes to the control group, which is no nearer to the cell's leader.
+    v1::ReleaseSuspendedMessageRequest
+        where cell = cell_of(service, &request.id).ok().filter(|_| !request.always_allow)
+        => release(service, request, call).await,
+    v1::DeleteSuspendedMessageRequest where cell = cell_of(service, &request.id).ok()
+        => delete(service, request, call).await,
 });
 
 pub(crate) fn remove(writes: &mut Transaction, id: &str) {

@@ -1,6 +1,6 @@
 //! The parts of a ticket that other services show as a conversation's: its tags and its messages.
 
-use kit::{Entity as _, not_allowed};
+use kit::{Entity as _, Transaction, locate_conversation, not_allowed};
 use ports::requests::validate;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse};
@@ -10,7 +10,7 @@ use crate::conversation::current::CatchUp;
 use crate::edit::{Actor, Edit};
 use crate::model::check;
 use crate::model::entities::parts;
-use crate::stored::EntryRecord;
+use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{ActorKind, EntryKind, GetTicketRequest, TicketChanges};
 use crate::views::list::ENTRIES_PER_PAGE;
 
@@ -74,13 +74,15 @@ impl Tickets {
         }
     }
 
-    /// Adds and removes tags in the caller's name, and returns all tags. This is idempotent.
+    /// Adds and removes tags in the caller's name, and returns all tags. `writes` is a transaction of
+    /// the conversation's cell, which the caller commits. This is idempotent.
     ///
     /// # Errors
     /// Returns `FIELD_INVALID` for a tag with a comma or for more than 16 tags, and `NOT_ALLOWED`
     /// for test traffic and for a ticket that was merged into another customer's.
     pub(crate) async fn change_conversation_tags(
         &self,
+        writes: &mut Transaction,
         conversation_id: &str,
         add: &[String],
         remove: &[String],
@@ -93,7 +95,12 @@ impl Tickets {
         };
         check::tags("add", &mut changes.add_tags)?;
         check::tags("remove", &mut changes.remove_tags)?;
-        let id = self.ticket_of(conversation_id).await?;
+
+        // Tags do not depend on the latest lines, so only a conversation without a ticket is copied.
+        let id = match self.known_ticket_of(conversation_id).await? {
+            None => self.ticket_of(conversation_id).await?,
+            known => known,
+        };
         let id = id.ok_or_else(|| not_allowed("test traffic has no ticket, and so no tags"))?;
         let id = self.destination(self.read(&id).await?).await?.1.value.id();
         let apply = |edit: &mut Edit| {
@@ -109,8 +116,12 @@ impl Tickets {
             Ok(is_changed)
         };
         let actor = Actor::of(caller, &self.policy()?);
-        self.change_as(actor, &id, apply).await?;
-        self.tags_of(&id).await
+        let (cell, _) = locate_conversation(conversation_id)?;
+        self.change_within(writes, cell, actor, &id, apply).await?;
+        match writes.written::<TicketRecord>()?.pop() {
+            Some(changed) => Ok(changed.value.ticket().tags.clone()),
+            None => self.tags_of(&id).await,
+        }
     }
 }
 

@@ -496,17 +496,28 @@ impl Threads for Tickets {
 
     async fn add_sent(
         &self,
+        writes: &mut Transaction,
         id: &str,
         message_id: &str,
         user: &str,
         text: &str,
     ) -> Result<u32, Refusal> {
+        let (cell, found) = self.read(id).await?;
+        let id = found.value.id();
+        if let Some(earlier) = self.message(cell, &id, ActorKind::Staff, message_id).await? {
+            return Ok(earlier.entry().sequence);
+        }
+
         let mut content = EntryRecord::comment(truncate(text, limits::TEXT_BYTES_MAX), true);
         let entry = content.entry_mut();
         message_id.clone_into(&mut entry.message_id);
         entry.delivery.get_or_insert_default().set_state(ReplyState::Queued);
-        let actor = Actor::staff(user, &self.policy()?);
-        self.add_once(id, actor, content).await
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::staff(user, &policy));
+        edit.respond(content);
+        let sequence = edit.record.last_sequence;
+        writes.append(self.finish(edit)?.0);
+        Ok(sequence)
     }
 
     async fn report_delivery(
@@ -522,34 +533,50 @@ impl Threads for Tickets {
         self.record_delivery(id, sequence, delivery, along).await
     }
 
-    async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal> {
-        let apply = |edit: &mut Edit| {
-            if change.version <= edit.record.channel_version {
-                return Ok(false);
-            }
-            edit.record.channel_version = change.version;
-            edit.record.reply_account.clone_from(&change.to_account);
-            let ticket = &mut edit.ticket;
-            let is_in_widget = change.to_account.is_empty();
-            let is_plain_chat = is_in_widget && ticket.channel() == TicketChannel::Chat;
-            ticket.channel_name = if is_plain_chat { String::new() } else { change.to.clone() };
-            if !is_in_widget {
-                ticket.set_reach(Reach::Channel);
-            } else if ticket.reach() == Reach::Channel {
-                ticket.set_reach(Reach::WidgetOnly);
-            }
-            let entry = edit.log(EntryKind::ChannelChanged, change.cause);
-            let to = if is_in_widget { "" } else { change.to.as_str() };
-            entry.changes.push(FieldChange::new("channel", &change.from, to));
-            if !change.by.is_empty() {
-                entry.set_actor_kind(ActorKind::Staff);
-                entry.actor_name.clone_from(&change.by);
-            }
-            Ok(true)
+    async fn change_channel(
+        &self,
+        writes: &mut Transaction,
+        id: &str,
+        changes: &[ChannelChange],
+    ) -> Result<(), Refusal> {
+        let Some((_, found)) = self.find(id).await? else {
+            return Ok(());
         };
-        match self.change_as(Actor::system(), id, apply).await {
-            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(()),
-            changed => changed,
+        let known_version = found.value.channel_version;
+        if changes.iter().all(|change| change.version <= known_version) {
+            return Ok(());
+        }
+
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::system());
+        for change in changes.iter().filter(|change| change.version > known_version) {
+            edit.change_channel(change);
+        }
+        writes.append(self.finish(edit)?.0);
+        Ok(())
+    }
+}
+
+impl Edit<'_> {
+    fn change_channel(&mut self, change: &ChannelChange) {
+        self.record.channel_version = change.version;
+        self.record.reply_account.clone_from(&change.to_account);
+        let ticket = &mut self.ticket;
+        let is_in_widget = change.to_account.is_empty();
+        let is_plain_chat = is_in_widget && ticket.channel() == TicketChannel::Chat;
+        ticket.channel_name = if is_plain_chat { String::new() } else { change.to.clone() };
+        if !is_in_widget {
+            ticket.set_reach(Reach::Channel);
+        } else if ticket.reach() == Reach::Channel {
+            ticket.set_reach(Reach::WidgetOnly);
+        }
+
+        let entry = self.log(EntryKind::ChannelChanged, change.cause);
+        let to = if is_in_widget { "" } else { change.to.as_str() };
+        entry.changes.push(FieldChange::new("channel", &change.from, to));
+        if !change.by.is_empty() {
+            entry.set_actor_kind(ActorKind::Staff);
+            entry.actor_name.clone_from(&change.by);
         }
     }
 }

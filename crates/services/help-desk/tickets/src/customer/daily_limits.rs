@@ -88,6 +88,39 @@ pub(super) fn keyed_hash(context: &ServiceContext, parts: &[&[u8]]) -> String {
     hex(&context.keyring.lasting_hash(PURPOSE, &parts.join(&0_u8))[..12])
 }
 
+/// A subject's share of a limit.
+pub(super) struct Allowance<'a> {
+    pub(super) limit: Limit,
+    pub(super) subject: &'a str,
+}
+
+impl DailyQuota {
+    /// Counts a call unless it is a retry, and returns true if it has.
+    fn count(&mut self, limit: Limit, call_hash: &str, now_ms: u64) -> Result<bool, Refusal> {
+        self.uses.retain(|counted| now_ms < counted.wall_ms + DAY_MS);
+        let is_retry = self.uses.iter().any(|counted| {
+            counted.call_hash == call_hash && now_ms < counted.wall_ms + RETRY_WINDOW_MS
+        });
+        if is_retry {
+            return Ok(false);
+        }
+        if let Some(oldest) = self.uses.first().filter(|_| self.uses.len() >= limit.per_day) {
+            let Limit { name, per_day } = limit;
+            let message = format!("too many {name} (limit {per_day} a day); try again later");
+            let wait_ms = oldest.wall_ms + DAY_MS - now_ms;
+            return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
+        }
+        self.uses.push(CountedUse { call_hash: call_hash.to_owned(), wall_ms: now_ms });
+        Ok(true)
+    }
+}
+
+/// Returns the keyed hash that identifies a call and its retries.
+pub(super) fn hash_of_call(context: &ServiceContext, call: &ForwardCall) -> String {
+    let caller = call.principal.clone().unwrap_or_default();
+    keyed_hash(context, &[caller.account.as_bytes(), caller.name.as_bytes(), &call.payload[..]])
+}
+
 /// Counts a call toward a subject's limit.
 ///
 /// # Errors
@@ -98,43 +131,40 @@ pub async fn count_daily(
     subject: &str,
     call: &ForwardCall,
 ) -> Result<(), Refusal> {
-    let caller = call.principal.clone().unwrap_or_default();
-    let parts = [caller.account.as_bytes(), caller.name.as_bytes(), &call.payload[..]];
-    count_use(context, limit, subject, &keyed_hash(context, &parts)).await
+    count_use(context, &[Allowance { limit, subject }], &hash_of_call(context, call)).await
 }
 
-/// Like [`count_daily`], for a call that a keyed hash identifies.
+/// Like [`count_daily`], for several limits in one commit. A call that one of them refuses still counts
+/// toward those before it.
 pub(super) async fn count_use(
     context: &ServiceContext,
-    limit: Limit,
-    subject: &str,
+    allowances: &[Allowance<'_>],
     call_hash: &str,
 ) -> Result<(), Refusal> {
     let store = &context.store;
     let cell = context.cluster.first_cell().ok_or_else(no_routing_config)?;
-    let id = keyed_hash(context, &[limit.name.as_bytes(), subject.as_bytes()]);
     retry_on_conflict!({
-        let read = store.get::<DailyQuota>(cell, &id).await?;
-        let now_ms = context.now_ms();
-        let mut uses = read.as_ref().map(|read| read.value.uses.clone()).unwrap_or_default();
-        uses.retain(|counted| now_ms < counted.wall_ms + DAY_MS);
-        let is_retry = uses.iter().any(|counted| {
-            counted.call_hash == call_hash && now_ms < counted.wall_ms + RETRY_WINDOW_MS
-        });
-        if is_retry {
-            return Ok(());
-        }
-        if let Some(oldest) = uses.first().filter(|_| uses.len() >= limit.per_day) {
-            let Limit { name, per_day } = limit;
-            let message = format!("too many {name} (limit {per_day} a day); try again later");
-            let wait_ms = oldest.wall_ms + DAY_MS - now_ms;
-            return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
-        }
-        uses.push(CountedUse { call_hash: call_hash.to_owned(), wall_ms: now_ms });
         let mut writes = Transaction::default();
-        writes.create_or_update(read.as_ref(), &DailyQuota { id: id.clone(), uses });
-        if store.commit(cell, writes).await?.is_some() {
-            return Ok(());
+        let mut verdict = Ok(());
+        for Allowance { limit, subject } in allowances {
+            let id = keyed_hash(context, &[limit.name.as_bytes(), subject.as_bytes()]);
+            let read = store.get::<DailyQuota>(cell, &id).await?;
+            let uses = read.as_ref().map(|read| read.value.uses.clone()).unwrap_or_default();
+            let mut quota = DailyQuota { id, uses };
+            match quota.count(*limit, call_hash, context.now_ms()) {
+                Ok(true) => {
+                    writes.create_or_update(read.as_ref(), &quota);
+                }
+                Ok(false) => {}
+                Err(refused) => {
+                    verdict = Err(refused);
+                    break;
+                }
+            }
+        }
+
+        if writes.is_empty() || store.commit(cell, writes).await?.is_some() {
+            return verdict;
         }
     })
 }

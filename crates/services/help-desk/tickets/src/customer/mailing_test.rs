@@ -397,6 +397,10 @@ async fn one_reply_sends_one_link_beyond_the_limits() {
     assert_eq!(mails(&fixture, "confirmation/").len(), LINKS_PER_CLIENT.per_day + 1);
 }
 
+async fn commit(fixture: &Fixture, writes: kit::Transaction) {
+    fixture.context.store.commit(1, writes).await.unwrap().unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn address_from_the_pre_chat_form_gets_its_link_at_once_or_with_an_unread_answer() {
     for sends_link in [true, false] {
@@ -406,7 +410,7 @@ async fn address_from_the_pre_chat_form_gets_its_link_at_once_or_with_an_unread_
         for (address, is_first) in [("Ann@Example.com", true), ("later@example.com", false)] {
             let offer =
                 fixture.service.offer_address(&conversation, address, is_first, sends_link, &call);
-            offer.await.unwrap();
+            commit(&fixture, offer.await.unwrap()).await;
         }
         fixture.pass(0).await;
         let ticket = fixture.ticket(&id).await;
@@ -443,9 +447,11 @@ async fn address_from_the_pre_chat_form_replaces_the_one_that_a_new_ticket_has_i
     let fixture = Fixture::start();
     let (conversation, id) = start_confirmed_chat(&fixture).await;
     let call = ForwardCall { principal: Some(ann().into()), ..ForwardCall::default() };
-    fixture.service.offer_address(&conversation, BOB, false, true, &call).await.unwrap();
+    let offer = fixture.service.offer_address(&conversation, BOB, false, true, &call);
+    commit(&fixture, offer.await.unwrap()).await;
     assert_eq!(fixture.ticket(&id).await.reply_email, ANN);
-    fixture.service.offer_address(&conversation, BOB, true, true, &call).await.unwrap();
+    let offer = fixture.service.offer_address(&conversation, BOB, true, true, &call);
+    commit(&fixture, offer.await.unwrap()).await;
     fixture.pass(0).await;
 
     let ticket = fixture.ticket(&id).await;

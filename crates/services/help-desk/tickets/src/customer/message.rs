@@ -139,7 +139,7 @@ async fn add_message(
         let (_, found) = service.visible(&id, caller).await?;
         service.check_takes_message(&found.value)?;
         let files =
-            service.keep_files(found.value.ticket(), &message.attachment_ids, caller).await?;
+            service.checked_files(found.value.ticket(), &message.attachment_ids, caller).await?;
 
         let policy = service.policy()?;
         let mut content = words::recorded_entry(&policy, &message, found.value.ticket(), caller)?;

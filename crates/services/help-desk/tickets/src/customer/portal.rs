@@ -18,8 +18,8 @@ use types::version::VERSION_11;
 
 use crate::customer::caller_of;
 use crate::customer::daily_limits::{
-    PORTAL_LINKS_PER_CLIENT, PORTAL_LINKS_PER_RECIPIENT, client_of, count_daily, count_use,
-    keyed_hash, recipient_of,
+    Allowance, PORTAL_LINKS_PER_CLIENT, PORTAL_LINKS_PER_RECIPIENT, client_of, count_daily,
+    count_use, keyed_hash, recipient_of,
 };
 use crate::model::ACTIVE;
 use crate::model::entities::{Dimension, customer_key};
@@ -34,7 +34,8 @@ const TICKETS_PER_READ: u32 = 20;
 
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::RequestPortalLinkRequest => request_link(service, request, call).await,
-    v1::RedeemPortalLinkRequest => redeem(service, request).await,
+    v1::RedeemPortalLinkRequest where cell = service.channels.cell_of_portal_link(&request.token)
+        => redeem(service, request).await,
 });
 
 /// Asks for a link to the tickets in the mailboxes of one residency.
@@ -216,8 +217,8 @@ impl Job for LinkJob {
         };
 
         let recipient = recipient_of(&to.customer);
-        let counted =
-            count_use(&service.context, PORTAL_LINKS_PER_RECIPIENT, &recipient, &request.id).await;
+        let allowance = Allowance { limit: PORTAL_LINKS_PER_RECIPIENT, subject: &recipient };
+        let counted = count_use(&service.context, &[allowance], &request.id).await;
         match counted {
             Ok(()) => {
                 // A request ID can be used again after its record has expired.

@@ -15,7 +15,7 @@ use kit::token::{TokenError, TokenPurpose};
 use kit::wording::locales;
 use kit::{
     Address, Credential, DAY_MS, Entity as _, Reference, Stored, Transaction, contended,
-    not_allowed, principal, require, retry_on_conflict,
+    locate_conversation, not_allowed, principal, require, retry_on_conflict,
 };
 use ports::requests::errors::{permission_denied, refusal, unauthenticated};
 use ports::requests::normalize;
@@ -26,8 +26,8 @@ use tokio::time::timeout;
 
 use crate::customer::addresses::{Circumstances, LINK_MS};
 use crate::customer::daily_limits::{
-    LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
-    client_of, count_daily, recipient_of,
+    Allowance, LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT,
+    TRANSCRIPTS_PER_CUSTOMER, client_of, count_use, hash_of_call, recipient_of,
 };
 use crate::customer::identity_of;
 use crate::edit::{Actor, Edit};
@@ -44,9 +44,16 @@ const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 kit::declare_handlers!(|service: &Shared, request, call| {
     v1::GetMyEmailRequest => get(service, &request.ticket_id, call).await,
     v1::SetMyEmailRequest => set(service, request, call).await,
-    v1::ConfirmEmailRequest => confirm(service, request).await,
+    v1::ConfirmEmailRequest where cell = cell_of_link(service, &request.token)
+        => confirm(service, request).await,
     v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
 });
+
+/// Returns the cell of the address that a link confirms, if its token is valid.
+fn cell_of_link(service: &Tickets, token: &str) -> Option<u32> {
+    let token = service.context.verify_token_across_restores(PURPOSE, token).ok()?;
+    Some(ConfirmationGrant::decode(token.payload.as_slice()).ok()?.cell)
+}
 
 fn credential_of(grant: &ConfirmationGrant) -> Credential {
     Credential::new(
@@ -262,20 +269,24 @@ impl Tickets {
 
     /// Counts a link that a visitor asks for, and returns false if a daily limit withholds it.
     async fn admit_link(&self, address: &str, call: &ForwardCall) -> Result<bool, Refusal> {
-        let counted = async {
-            count_daily(&self.context, LINKS_PER_CLIENT, &client_of(call), call).await?;
-            count_daily(&self.context, LINKS_PER_RECIPIENT, &recipient_of(address), call).await
-        };
-        match counted.await {
+        let (client, recipient) = (client_of(call), recipient_of(address));
+        let allowances = [
+            Allowance { limit: LINKS_PER_CLIENT, subject: &client },
+            Allowance { limit: LINKS_PER_RECIPIENT, subject: &recipient },
+        ];
+        match count_use(&self.context, &allowances, &hash_of_call(&self.context, call)).await {
             Ok(()) => Ok(true),
             Err(refused) if refused.reason() == ErrorReason::RateLimited => Ok(false),
             Err(refused) => Err(refused),
         }
     }
 
-    /// Gives a ticket its address, and returns the writes to the customer's record with the link.
+    /// Gives a ticket its address in `ticket_writes`, a transaction of `cell`. Returns the writes to
+    /// the customer's record with the link.
     async fn give_address(
         &self,
+        ticket_writes: &mut Transaction,
+        cell: u32,
         book: &mut AddressBook,
         entered: &Entered<'_>,
         call: &ForwardCall,
@@ -293,7 +304,8 @@ impl Tickets {
                     edit.record.doubtful_address.clear();
                     Ok(edit.show_address(&email))
                 };
-                self.change_as(Actor::system(), &ticket.ticket_id, show).await?;
+                self.change_within(ticket_writes, cell, Actor::system(), &ticket.ticket_id, show)
+                    .await?;
                 if book.record.is_turned_off() {
                     book.record.address = None;
                 }
@@ -318,7 +330,8 @@ impl Tickets {
     }
 
     /// Gives a conversation's ticket the address from its visitor's details, unless it has one of
-    /// its own. `is_first` says that the details have had no address before.
+    /// its own. `is_first` says that the details have had no address before. Returns the part of that
+    /// which the caller commits in the conversation's cell.
     pub(crate) async fn take_offered_address(
         &self,
         conversation_id: &str,
@@ -326,11 +339,12 @@ impl Tickets {
         is_first: bool,
         sends_link: bool,
         call: &ForwardCall,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Transaction, Refusal> {
         let address = normalize::typed_customer(address);
         if require_own_token(principal(call)?).is_err() || !self.can_receive(&address)? {
-            return Ok(());
+            return Ok(Transaction::default());
         }
+        let (cell, _) = locate_conversation(conversation_id)?;
         let synced = self.sync(conversation_id).await?;
         let conversation = synced.conversation;
         let identity = Address { account: conversation.account, customer: conversation.customer };
@@ -352,7 +366,7 @@ impl Tickets {
                 is_own && (replaces_default || !has_other)
             };
             if !ticket.is_none_or(is_open_to_it) || book.record.is_turned_off() {
-                return Ok(());
+                return Ok(Transaction::default());
             }
 
             // The default may be that of the previous person at this browser.
@@ -362,10 +376,18 @@ impl Tickets {
 
             let entered =
                 Entered { identity: &identity, ticket, address: &address, language, sends_link };
-            let (writes, _) = self.give_address(&mut book, &entered, call).await?;
-            let is_unchanged = book.record == ReplyAddress::or_new(book.read.as_ref(), &identity);
-            if is_unchanged || self.context.store.commit(book.cell, writes).await?.is_some() {
-                return Ok(());
+            let mut writes = Transaction::default();
+            let (to_book, _) =
+                self.give_address(&mut writes, cell, &mut book, &entered, call).await?;
+            if book.record == ReplyAddress::or_new(book.read.as_ref(), &identity) {
+                return Ok(writes);
+            }
+            if book.cell == cell {
+                writes.append(to_book);
+                return Ok(writes);
+            }
+            if self.context.store.commit(book.cell, to_book).await?.is_some() {
+                return Ok(writes);
             }
         })
     }
@@ -392,8 +414,12 @@ impl Tickets {
             if record.transcript_ticket_ids.len() >= TRANSCRIPTS_PER_CUSTOMER.per_day {
                 return Err(not_allowed("too many transcripts wait for the confirmation"));
             }
-            count_daily(&self.context, TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
-            count_daily(&self.context, TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
+            let (client, customer) = (client_of(call), record.id());
+            let allowances = [
+                Allowance { limit: TRANSCRIPTS_PER_CLIENT, subject: &client },
+                Allowance { limit: TRANSCRIPTS_PER_CUSTOMER, subject: &customer },
+            ];
+            count_use(&self.context, &allowances, &hash_of_call(&self.context, call)).await?;
             record.transcript_ticket_ids.push(ticket.ticket_id.clone());
         }
         Ok((self.address_writes(book.read.as_ref(), &record), Some(email)))
@@ -464,7 +490,10 @@ async fn set(
     let rule = || {
         Box::pin(async {
             let mut book = service.address_book(&identity).await?;
-            let (writes, email) = service.give_address(&mut book, &entered, call).await?;
+            let mut writes = Transaction::default();
+            let (to_book, email) =
+                service.give_address(&mut writes, cell, &mut book, &entered, call).await?;
+            writes.append(to_book);
             Ok((writes, Some(email)))
         })
     };

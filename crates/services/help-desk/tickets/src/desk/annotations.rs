@@ -210,9 +210,11 @@ async fn tag(
     let store = &desk.context.store;
     let rule = || async {
         desk.context.managed_conversation(&id, call).await?;
+        let caller = principal(call)?;
+        let mut writes = Transaction::default();
         let tags =
-            desk.tickets.change_conversation_tags(&id, &add, &remove, principal(call)?).await?;
-        Ok((Transaction::default(), tags))
+            desk.tickets.change_conversation_tags(&mut writes, &id, &add, &remove, caller).await?;
+        Ok((writes, tags))
     };
     let refer = |_: &Vec<String>| Reference::default();
     let written = store.write_object(call, cell, &request.request_id, refer, rule).await?;

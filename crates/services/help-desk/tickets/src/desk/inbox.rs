@@ -75,7 +75,8 @@ kit::declare_handlers!(|desk: &Desk, request, call| {
     v1::EndConsultationRequest where cell = kit::conversation_cell(&request.conversation_id)
         => end_consultation(desk, request, call).await,
     v1::ListInboxRequest => list(desk, call).await,
-    v1::MarkMentionReadRequest => mark_read(desk, request, call).await,
+    v1::MarkMentionReadRequest where cell = kit::conversation_cell(&request.conversation_id)
+        => mark_read(desk, request, call).await,
 });
 
 /// Returns a conversation's open consultations. The caller must have checked access.

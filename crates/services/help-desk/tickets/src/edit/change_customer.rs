@@ -7,6 +7,7 @@
 use channels::mail_fields::{is_address, is_own};
 use customers::CustomerRequests as _;
 use kit::{not_allowed, principal, require};
+use ports::requests::errors::internal;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
@@ -113,7 +114,13 @@ async fn change_customer(
         let mut successor = former.continue_in(record);
         successor.writes = service.finish(former)?.0;
         plan_follow_ups(&mut successor);
-        service.finish(successor)
+        let (mut writes, ticket) = service.finish(successor)?;
+
+        let mut written = writes.written::<TicketRecord>()?.into_iter();
+        let created = written.find(|it| it.value.ticket().ticket_id == ticket.ticket_id);
+        let created = created.ok_or_else(|| internal("an edit has not written its ticket"))?;
+        let ticket = Box::pin(service.copy_with_merge(&mut writes, &id, created)).await?;
+        Ok((writes, ticket))
     };
     let mut ticket = service.write_ticket(call, cell, &request.request_id, rule).await?;
     // The job repeats a copy that fails here.

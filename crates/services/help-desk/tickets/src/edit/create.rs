@@ -3,7 +3,7 @@
 use customers::CustomerRequests as _;
 use kit::{CELL_WAIT, Entity as _, not_allowed, principal, require, retry_on_conflict, truncate};
 use ports::requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
-use ports::requests::{limits, validate};
+use ports::requests::{limits, normalize, validate};
 use proto_api::v1::{ConversationSummary, ErrorReason, Principal, Priority, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use tokio::time::timeout;
@@ -20,8 +20,23 @@ use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketChannel, Ti
 use crate::{NewTicket, Shared, TicketOrigin, Tickets};
 
 kit::declare_handlers!(|service: &Shared, request, call| {
-    v1::CreateTicketRequest => create(service, request, call).await,
+    v1::CreateTicketRequest where cell = likely_cell(service, request)
+        => Box::pin(create(service, request, call)).await,
 });
+
+/// Returns the cell that [`origin`] finds, unless a customer's address or account has changed.
+fn likely_cell(service: &Tickets, request: &v1::CreateTicketRequest) -> Option<u32> {
+    let cluster = &service.context.cluster;
+    if !request.conversation_id.is_empty() {
+        kit::conversation_cell(&request.conversation_id)
+    } else if !request.parent_id.is_empty() {
+        service.cell_of(&request.parent_id)
+    } else if request.problem {
+        cluster.first_cell()
+    } else {
+        cluster.cell_for_customer(&request.account, &normalize::customer(&request.customer)).ok()
+    }
+}
 
 /// How much of its customer's profile a new ticket needs.
 #[derive(Clone, Copy)]
@@ -185,12 +200,11 @@ async fn create(
         record.staff_creator = caller.label();
         let mut comment = None;
         if let Some(given) = description {
-            // The description's files need the ticket's ID.
             comment = Some(service.checked_comment(record.ticket(), given, false, caller).await?);
         }
         let file_ids = request.customer_message.as_ref().map(|given| &given.attachment_ids[..]);
         let files =
-            service.keep_files(record.ticket(), file_ids.unwrap_or_default(), caller).await?;
+            service.checked_files(record.ticket(), file_ids.unwrap_or_default(), caller).await?;
         let claim = service.claim_external_id(cell, &request.external_id, caller).await?;
         let actor = Actor::of(caller, &policy);
         let mut edit = Edit::create(&policy, record, &changes, actor);

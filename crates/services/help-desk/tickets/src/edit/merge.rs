@@ -1,7 +1,7 @@
 //! Merges one ticket into another, and splits a message off.
 //!
-//! A merge changes only the ticket that ends. A job then copies its entries into the remaining one,
-//! which can be in another cell, and copies those that arrive later too.
+//! A merge ends one ticket, whose entries are copied into the remaining one. Within a cell, the first
+//! batch commits with the merge. A job copies the rest, and the entries that arrive later.
 //!
 //! Invariant: the copies of another customer's entries are not public, and keep their owner. A merged
 //! ticket that leads to no ticket opens again.
@@ -9,7 +9,10 @@
 use channels::Purpose;
 use channels::mail_fields::is_own;
 use kit::wording::locales;
-use kit::{Entity as _, Order, Scan, Stored, not_allowed, principal, require, retry_on_conflict};
+use kit::{
+    Entity as _, Order, Scan, Stored, Transaction, not_allowed, principal, require,
+    retry_on_conflict,
+};
 use ports::requests::errors::field_invalid;
 use prost::Message as _;
 use proto_api::v1::Refusal;
@@ -357,7 +360,7 @@ impl Tickets {
                     };
                     return self.change_as(Actor::system(), id, unmerge).await;
                 }
-                match self.copy_merged_batch(cell, &source.value).await? {
+                match self.copy_merged_batch(&source.value).await? {
                     Some(true) => return Box::pin(self.move_subtasks(cell, &source.value)).await,
                     Some(false) => {}
                     None => break,
@@ -396,47 +399,93 @@ impl Tickets {
     }
 
     /// Copies one batch. Returns whether it was the last, or `None` after a conflict.
-    async fn copy_merged_batch(
-        &self,
-        source_cell: u32,
-        source: &TicketRecord,
-    ) -> Result<Option<bool>, Refusal> {
-        let store = &self.context.store;
-        let source_id = source.id();
+    async fn copy_merged_batch(&self, source: &TicketRecord) -> Result<Option<bool>, Refusal> {
         let Some((cell, target)) = self.find(&source.ticket().merged_into).await? else {
             return Ok(None);
         };
-        let target_id = target.value.id();
+        let Some(mut copy) = self.next_batch(source, Vec::new(), target).await? else {
+            return Ok(Some(true));
+        };
+        self.keep_written(&mut copy.writes, cell, &copy.target).await?;
+        copy.writes.use_reserve();
+        Ok(self.context.store.commit(cell, copy.writes).await?.map(|_| copy.is_last))
+    }
+
+    /// Adds the first batch to the transaction that merges a ticket into `target`, which is in the
+    /// same cell. Returns the target with that batch.
+    pub(crate) async fn copy_with_merge(
+        &self,
+        writes: &mut Transaction,
+        source_id: &str,
+        target: Stored<TicketRecord>,
+    ) -> Result<Ticket, Refusal> {
+        let mut tickets = writes.written::<TicketRecord>()?.into_iter().map(|it| it.value);
+        let source = tickets.find(|record| record.id() == source_id).unwrap_or_default();
+        let entries = writes.written::<EntryRecord>()?.into_iter().map(|it| it.value);
+        let unwritten = Vec::from_iter(entries.filter(|content| content.ticket_id == source_id));
+
+        let Some(copy) = self.next_batch(&source, unwritten, target.clone()).await? else {
+            return Ok(target.value.ticket.unwrap_or_default());
+        };
+        writes.continue_with(copy.writes);
+        Ok(copy.target)
+    }
+
+    /// Copies the next entries of `source` that `target` lacks, if there are any. `unwritten` are
+    /// those that follow the stored ones.
+    async fn next_batch(
+        &self,
+        source: &TicketRecord,
+        unwritten: Vec<EntryRecord>,
+        target: Stored<TicketRecord>,
+    ) -> Result<Option<CopiedBatch>, Refusal> {
+        let store = &self.context.store;
+        let (source_cell, source_id) = self.locate(&source.id())?;
+        let (cell, target_id) = self.locate(&target.value.id())?;
         let cursor_id = format!("{}{source_id}", parts_prefix(&target_id));
         let read = store.get::<MergeCursor>(cell, &cursor_id).await?;
         let mut sequence = read.as_ref().map_or(0, |read| read.value.sequence);
+
         let uncopied = entries_from(&source_id, sequence.saturating_add(1));
         let scan = Scan { limit: BATCH_ENTRIES_MAX, ..uncopied };
+        let page = store.scan::<EntryRecord>(source_cell, scan).await?;
+        let mut entries = Vec::from_iter(page.items.into_iter().map(|stored| stored.value));
+        if page.next_cursor.is_empty() {
+            entries.extend(unwritten);
+        }
+
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for Stored { value, .. } in store.scan::<EntryRecord>(source_cell, scan).await?.items {
-            bytes += value.encoded_len();
+        for content in entries {
+            bytes += content.encoded_len();
             let is_full = bytes > BATCH_BYTES_MAX && !batch.is_empty();
-            if is_full || value.entry().sequence > source.last_sequence {
+            if is_full || content.entry().sequence > source.last_sequence {
                 break;
             }
-            sequence = value.entry().sequence;
-            batch.push(value);
+            sequence = content.entry().sequence;
+            batch.push(content);
         }
         if batch.is_empty() {
-            return Ok(Some(true));
+            return Ok(None);
         }
-        self.keep_copied(source.ticket(), &batch, &target_id).await?;
+
         let policy = self.policy()?;
         let mut edit = Edit::new(&policy, target, Actor::system());
         for content in &batch {
             edit.absorb(source, content);
         }
-        let (mut writes, _) = self.finish(edit)?;
+        let (mut writes, target) = self.finish(edit)?;
         writes.create_or_update(read.as_ref(), &MergeCursor { id: cursor_id, sequence });
-        writes.use_reserve();
-        Ok(store.commit(cell, writes).await?.map(|_| sequence == source.last_sequence))
+        Ok(Some(CopiedBatch { writes, target, is_last: sequence == source.last_sequence }))
     }
+}
+
+/// A batch of a merged ticket's entries that is ready to commit.
+struct CopiedBatch {
+    writes: Transaction,
+    /// The remaining ticket with the batch.
+    target: Ticket,
+    is_last: bool,
 }
 
 async fn merge(
@@ -458,11 +507,13 @@ async fn merge(
         check_merge(&policy, &edit.ticket, target.value.ticket())?;
         edit.provide_for_sender(&target.value, request.copy_sender)?;
         edit.merge_into(target.value.ticket());
-        if target_cell == cell {
-            edit.writes.require_unchanged(&target);
+        let (mut writes, _) = service.finish(edit)?;
+        if target_cell != cell {
+            return Ok((writes, target.value.ticket.unwrap_or_default()));
         }
-        let (writes, _) = service.finish(edit)?;
-        Ok((writes, target.value.ticket.unwrap_or_default()))
+        writes.require_unchanged(&target);
+        let remaining = Box::pin(service.copy_with_merge(&mut writes, &id, target)).await?;
+        Ok((writes, remaining))
     };
     let merged = service.write_ticket(call, cell, &request.request_id, rule).await?;
     // The job repeats a copy that fails here.
@@ -497,7 +548,6 @@ async fn split(
         let latest = service.latest_entries(&found.value, SPLIT_ENTRIES_MAX).await?;
         let new_id = service.next_id(cell).await?;
         let old = found.value.ticket().clone();
-        service.keep_existing(&content.owner_in(&old), &content, &new_id).await?;
         let record = split_record(&found.value, new_id.clone(), subject);
         let policy = service.policy()?;
         let actor = Actor::of(caller, &policy);

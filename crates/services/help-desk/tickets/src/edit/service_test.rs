@@ -368,10 +368,12 @@ async fn rule_reopens_and_changes_the_ticket_of_a_tagged_conversation_once() {
     let caller = proto_api::v1::Principal::default();
     for (tag, expected) in [("refund", Status::Open), ("vip", Status::Resolved)] {
         fixture.move_to(&id, Status::Resolved).await;
+        let mut writes = kit::Transaction::default();
         tickets
-            .change_conversation_tags(&conversation, &[tag.to_owned()], &[], &caller)
+            .change_conversation_tags(&mut writes, &conversation, &[tag.to_owned()], &[], &caller)
             .await
             .unwrap();
+        fixture.context.store.commit(1, writes).await.unwrap().unwrap();
         fixture.pass(0).await;
         let ticket = fixture.ticket(&id).await;
         assert_eq!((ticket.status(), &*ticket.subject), (expected, "refund"));

@@ -283,7 +283,7 @@ impl Prepared {
 }
 
 impl Tickets {
-    /// Validates a comment for a ticket, and keeps its files.
+    /// Validates a comment for a ticket, and its files.
     pub(crate) async fn checked_comment(
         &self,
         ticket: &Ticket,
@@ -300,7 +300,7 @@ impl Tickets {
         if comment.public && ticket.internal && !(ticket.problem && resolves) {
             return Err(not_allowed("an internal ticket cannot have a public comment"));
         }
-        let attachments = self.keep_files(ticket, &comment.attachment_ids, caller).await?;
+        let attachments = self.checked_files(ticket, &comment.attachment_ids, caller).await?;
         Ok(Comment { attachments, ..Comment::new(comment.text.clone(), comment.public) })
     }
 
@@ -324,6 +324,27 @@ impl Tickets {
                 return Ok(());
             }
         })
+    }
+
+    /// Like [`Self::change_as`], but adds the change to a transaction of `cell` if the ticket is there.
+    pub(crate) async fn change_within(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        actor: Actor,
+        id: &str,
+        change: impl Fn(&mut Edit) -> Result<bool, Refusal>,
+    ) -> Result<(), Refusal> {
+        if self.cell_of(id) != Some(cell) {
+            return self.change_as(actor, id, change).await;
+        }
+        let (_, found) = self.read(id).await?;
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, found, actor);
+        if change(&mut edit)? {
+            writes.append(self.finish(edit)?.0);
+        }
+        Ok(())
     }
 
     async fn checked_message(

@@ -1,5 +1,7 @@
 //! Executes the writes of clients that return a ticket.
 //!
+//! The files of the ticket's new entries are kept in the same commit.
+//!
 //! A retry gets the ticket as it is now. If that has been erased, or is hidden from the caller, the
 //! retry still succeeds, but gets only the ticket's ID.
 
@@ -29,6 +31,13 @@ impl Tickets {
             number: changed.entry.as_ref().map_or(0, |entry| entry.sequence.into()),
             ..Reference::to(changed.ticket.as_ref().map_or("", |ticket| &ticket.ticket_id))
         };
+        let rule = || async {
+            let (mut writes, changed) = rule().await?;
+            if let Some(ticket) = &changed.ticket {
+                Box::pin(self.keep_written(&mut writes, cell, ticket)).await?;
+            }
+            Ok((writes, changed))
+        };
         match self.context.store.write_object(call, cell, request_id, refer, rule).await? {
             Written::Now(changed) => Ok(changed),
             Written::Earlier(reference) => self.show_again(reference, call).await,
@@ -46,13 +55,11 @@ impl Tickets {
     where
         F: Future<Output = Result<(Transaction, Ticket), Refusal>>,
     {
-        let refer = |ticket: &Ticket| Reference::to(&ticket.ticket_id);
-        match self.context.store.write_object(call, cell, request_id, refer, rule).await? {
-            Written::Now(ticket) => Ok(ticket),
-            Written::Earlier(reference) => {
-                Ok(self.show_again(reference, call).await?.ticket.unwrap_or_default())
-            }
-        }
+        let rule = || async {
+            let (writes, ticket) = rule().await?;
+            Ok((writes, Changed { ticket: Some(ticket), entry: None }))
+        };
+        Ok(self.write_entry(call, cell, request_id, rule).await?.ticket.unwrap_or_default())
     }
 
     /// Returns the result of an earlier attempt of a request. See [`kit::Store::remembered`].

@@ -139,7 +139,7 @@ impl Edit<'_> {
 }
 
 impl Tickets {
-    /// Validates a message to a ticket's customer and keeps its files. On an email ticket, it
+    /// Validates a message to a ticket's customer, and its files. On an email ticket, it
     /// composes the mail.
     pub(crate) async fn checked_reply(
         &self,
@@ -174,7 +174,7 @@ impl Tickets {
             validate::text(&text)?;
         }
 
-        let attachments = self.keep_files(ticket, &given.attachment_ids, caller).await?;
+        let attachments = self.checked_files(ticket, &given.attachment_ids, caller).await?;
         let mut comment = Comment { text, is_public: true, attachments, ..Comment::default() };
         if is_email {
             let mut composed = self.compose(record, mail, &mut comment).await?;

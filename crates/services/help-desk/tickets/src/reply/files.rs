@@ -71,9 +71,9 @@ impl FileKeepers for Tickets {
 }
 
 impl Tickets {
-    /// Keeps the customer's files with these IDs for as long as the ticket, and describes them. The
-    /// caller must be able to read them already.
-    pub(crate) async fn keep_files(
+    /// Describes the customer's files with these IDs, which the caller must be able to read already.
+    /// The commit of their entry keeps them, through [`Self::keep_written`].
+    pub(crate) async fn checked_files(
         &self,
         ticket: &Ticket,
         ids: &[String],
@@ -92,10 +92,8 @@ impl Tickets {
         if caller.role() != Role::Customer && !sees_everything(caller) {
             try_join_all(ids.iter().map(|id| files.check_access(caller, &owner, id))).await?;
         }
-        let keeps = ids.iter().map(|id| files.keep(&owner, id, &ticket.ticket_id));
-        // A failure cancels none of the other commits.
-        let results = join_all(keeps).await;
-        results.into_iter().map(|kept| kept.map(TicketAttachment::from_file)).collect()
+        let described = try_join_all(ids.iter().map(|id| files.attachment(&owner, id))).await?;
+        Ok(described.into_iter().map(TicketAttachment::from_file).collect())
     }
 
     /// Keeps those of an entry's files that still exist for as long as a ticket.
@@ -108,19 +106,26 @@ impl Tickets {
         self.keep_each(owner, content.file_ids(), ticket_id).await
     }
 
-    /// Like [`Self::keep_existing`], for several entries of `source` at the same time.
-    pub(crate) async fn keep_copied(
+    /// Like [`Self::keep_with`], for all entries that a transaction gives a ticket.
+    pub(crate) async fn keep_written(
         &self,
-        source: &Ticket,
-        entries: &[EntryRecord],
-        ticket_id: &str,
+        writes: &mut Transaction,
+        cell: u32,
+        ticket: &Ticket,
     ) -> Result<(), Refusal> {
-        let mut by_owner = BTreeMap::<Address, BTreeSet<&String>>::new();
-        for content in entries {
-            by_owner.entry(content.owner_in(source)).or_default().extend(content.file_ids());
+        let entries = writes.written::<EntryRecord>()?;
+        let mut by_owner = BTreeMap::<Address, BTreeSet<String>>::new();
+        for content in entries.iter().map(|written| &written.value) {
+            if content.ticket_id == ticket.ticket_id {
+                let ids = content.file_ids().into_iter().cloned();
+                by_owner.entry(content.owner_in(ticket)).or_default().extend(ids);
+            }
         }
+
         for (owner, ids) in by_owner {
-            self.keep_each(&owner, ids, ticket_id).await?;
+            let ids = Vec::from_iter(ids);
+            let others = self.files.keep_with(writes, cell, &owner, ids, &ticket.ticket_id).await?;
+            self.keep_each(&owner, others.iter().collect(), &ticket.ticket_id).await?;
         }
         Ok(())
     }

@@ -119,6 +119,10 @@ impl Tickets {
             return Ok(());
         }
 
+        // The files must outlast a copy that is delayed.
+        let owner = reply.record.ticket().identity();
+        self.keep_existing(&owner, &reply.comment.to_entry(), &id).await?;
+
         // The reply does not commit with the ticket, so a claim keeps colleagues out until its copy.
         if reply.update.has_read_position() {
             let author = Actor::of(reply.caller, &self.policy()?);
