@@ -55,6 +55,12 @@ fn engine(handlers: &mut Handlers<()>) {
 }
 
 impl Fixture {
+    /// Assigns training as a review does.
+    async fn assign_task(&self, task: &TrainingTask) {
+        let writes = self.service.assignment(task).await.unwrap();
+        self.context.store.commit(kit::CONTROL_GROUP, writes).await.unwrap().unwrap();
+    }
+
     fn start() -> Self {
         let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         node.clock.advance_ms(DAY_MS);
@@ -235,10 +241,10 @@ async fn training_from_a_review_is_assigned_once() {
         minutes: 30,
         ..TrainingTask::default()
     };
-    fixture.service.assign(&task).await.unwrap();
+    fixture.assign_task(&task).await;
     assert_eq!(open_training(&fixture.context).unwrap(), std::slice::from_ref(&task));
     assert_eq!(fixture.complete(LI, &task.id).await, Ok(TrainingState::Completed));
-    assert_eq!(fixture.service.assign(&task).await.unwrap(), task.id);
+    assert!(fixture.service.assignment(&task).await.unwrap().is_empty());
     assert_eq!(open_training(&fixture.context).unwrap(), []);
 }
 
@@ -256,7 +262,7 @@ async fn title_from_a_review_moves_to_its_restricted_cell_once_format_11_is_fina
             minutes: 30,
             ..TrainingTask::default()
         };
-        fixture.service.assign(&task).await.unwrap();
+        fixture.assign_task(&task).await;
     };
     let in_control_group = || {
         Vec::from_iter(open_training(&fixture.context).unwrap().into_iter().map(|task| task.title))
@@ -297,7 +303,7 @@ async fn erasure_removes_the_titles_of_training_from_the_customers_conversations
             minutes: 30,
             ..TrainingTask::default()
         };
-        fixture.service.assign(&task).await.unwrap();
+        fixture.assign_task(&task).await;
     }
 
     place_training(&fixture, LI, &["Nowak", "Refunds"]);

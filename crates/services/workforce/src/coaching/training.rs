@@ -347,17 +347,20 @@ async fn cancel(
 }
 
 impl Service {
-    /// Assigns training, and returns the assignment's ID. This is idempotent by `task.id`.
-    pub(crate) async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
+    /// Returns the control group's transaction that assigns training. It is empty if `task.id` exists.
+    pub(crate) async fn assignment(&self, task: &TrainingTask) -> Result<Transaction, Refusal> {
         validate::max_bytes("training_id", &task.id, ID_BYTES_MAX)?;
-        let store = &self.context.store;
+
         // A repeat must not replace the title in the cell.
-        if store.get::<TrainingAssignment>(CONTROL_GROUP, &task.id).await?.is_none() {
-            let writes = self.create(task.clone(), None, "system".to_owned()).await?;
-            // The precondition fails if a concurrent call has created the assignment.
-            store.commit(CONTROL_GROUP, writes).await?;
+        if self.context.store.get::<TrainingAssignment>(CONTROL_GROUP, &task.id).await?.is_some() {
+            return Ok(Transaction::default());
         }
-        Ok(task.id.clone())
+        self.create(task.clone(), None, "system".to_owned()).await
+    }
+
+    /// Returns true if the local replica has an assignment with this ID.
+    pub(crate) fn is_assigned(&self, id: &str) -> Result<bool, Refusal> {
+        Ok(self.context.store.local_control().get::<TrainingAssignment>(id)?.is_some())
     }
 
     /// Returns true if the agent is still in their onboarding period, from the local replica.

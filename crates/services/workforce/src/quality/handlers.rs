@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use customers::CustomerRequests as _;
 use kit::{
-    Address, DataClass, Entity as _, RequestFacts, Stored, Transaction, agent_profile, not_allowed,
-    principal,
+    Address, CONTROL_GROUP, DataClass, Entity as _, RequestFacts, Stored, Transaction,
+    agent_profile, not_allowed, principal,
 };
 use ports::requests::errors::{field_invalid, not_found, permission_denied};
 use ports::requests::validate;
 use proto_api::v1::{self as api, ConversationState, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use types::version::VERSION_11;
 
 use crate::coaching::TrainingTask;
 use crate::quality::Reviews;
@@ -19,16 +20,26 @@ use crate::quality::stored::{EarlierSegments, StoredReview};
 use crate::quality::v1::{self, QualityReview, ReviewReason, ReviewState, ScoreObstacle};
 
 kit::declare_handlers!(|service: &Arc<Reviews>, request, call| {
-    v1::CreateReviewRequest => create(service, request, call).await,
+    v1::CreateReviewRequest where cell = service.cell_of(&request.conversation_id)
+        => create(service, request, call).await,
     v1::GetReviewRequest => get(service, request, call).await,
     v1::GetReviewTranscriptRequest => transcript(service, request, call).await,
-    v1::ScoreReviewRequest => score(service, request, call).await,
-    v1::RespondToReviewRequest => respond(service, request, call).await,
-    v1::CloseReviewRequest => close(service, request, call).await,
+    v1::ScoreReviewRequest where cell = service.cell_of(&request.review_id)
+        => score(service, request, call).await,
+    v1::RespondToReviewRequest where cell = service.cell_of(&request.review_id)
+        => respond(service, request, call).await,
+    v1::CloseReviewRequest where cell = service.cell_of(&request.review_id)
+        => close(service, request, call).await,
     v1::AssignReviewTrainingRequest => assign_training(service, request, call).await,
 });
 
 impl Reviews {
+    /// Returns the cell of a review or a conversation, if it exists.
+    fn cell_of(&self, id: &str) -> Option<u32> {
+        let (cell, _) = model::locate(id).ok()?;
+        (!self.context.store.lacks_cell(cell)).then_some(cell)
+    }
+
     /// Returns true if the caller may read the review.
     pub(crate) fn may_see(&self, caller: &Principal, review: &QualityReview) -> bool {
         if review.is_about(caller) {
@@ -55,6 +66,15 @@ impl Reviews {
         review.agent_name = (name.filter(|name| !name.is_empty()).unwrap_or(&review.agent)).clone();
         for evaluation in &mut review.evaluations {
             evaluation.reviewer_name = self.staff.display_name(&evaluation.reviewer)?;
+        }
+        Ok(())
+    }
+
+    /// Links a review to the training that was assigned from it.
+    pub(crate) fn add_training(&self, review: &mut QualityReview) -> Result<(), Refusal> {
+        let id = training_id(review);
+        if self.coaching.is_assigned(&id)? {
+            review.training_id = id;
         }
         Ok(())
     }
@@ -210,6 +230,7 @@ async fn get(
 
     review.redact(caller);
     service.add_names(&mut review)?;
+    service.add_training(&mut review)?;
     Ok(v1::GetReviewResponse {
         spreads: if review.is_calibration() { review.spreads() } else { Vec::new() },
         may_score: is_awaited && obstacle == ScoreObstacle::Unspecified,
@@ -296,6 +317,11 @@ async fn close(
     Ok(v1::CloseReviewResponse { review: written(service, &request.review_id, call).await? })
 }
 
+/// Returns the ID that a review's training has. The review therefore need not store it.
+fn training_id(review: &QualityReview) -> String {
+    format!("review-{}", review.review_id)
+}
+
 async fn assign_training(
     service: &Reviews,
     request: &v1::AssignReviewTrainingRequest,
@@ -314,8 +340,9 @@ async fn assign_training(
     if review.score.is_none() {
         return Err(not_allowed("only a submitted review can lead to training"));
     }
+
     let task = TrainingTask {
-        id: format!("review-{}", review.review_id),
+        id: training_id(&review),
         agent: review.agent,
         title: request.title.clone(),
         conversation_id: review.conversation_id,
@@ -323,15 +350,20 @@ async fn assign_training(
         due_wall_ms: 0,
         assigned_by: caller.name.clone(),
     };
-    // The assignment is idempotent, so a retry after a failure below completes the link.
-    let training_id = service.coaching.assign(&task).await?;
-    let rule = |review: &mut QualityReview, _: &mut String| {
-        review.training_id.clone_from(&training_id);
-        Ok((None, ()))
-    };
-    service.change(call, &request.review_id, &request.request_id, rule).await?;
+    let rule = || async { Ok((service.coaching.assignment(&task).await?, ())) };
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
+
+    // A node of release 0.3.0 shows only a link that the review stores.
+    if service.context.cluster.cluster_version() < VERSION_11 {
+        let link = |review: &mut QualityReview, _: &mut String| {
+            review.training_id.clone_from(&task.id);
+            Ok((None, ()))
+        };
+        service.change(call, &request.review_id, &request.request_id, link).await?;
+    }
+
     Ok(v1::AssignReviewTrainingResponse {
-        training_id,
+        training_id: task.id,
         review: written(service, &request.review_id, call).await?,
     })
 }

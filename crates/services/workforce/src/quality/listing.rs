@@ -103,6 +103,7 @@ async fn list(
         review.form.get_or_insert_default().questions.clear();
         review.appeal.clear();
         service.add_names(review)?;
+        service.add_training(review)?;
     }
     Ok(v1::ListReviewsResponse { reviews, next_page_token, missing_cells })
 }

@@ -29,8 +29,8 @@ const POST_PAUSE_MS_MAX: u64 = 50;
 kit::declare_handlers!(|chat: &TeamChat, request, call| {
     v1::ListRoomsRequest => chat.list_rooms(call).await,
     v1::ListTeamMessagesRequest => chat.list_messages(request, call).await,
-    v1::PostTeamMessageRequest => chat.post(request, call).await,
-    v1::MarkRoomReadRequest => chat.mark_read(request, call).await,
+    v1::PostTeamMessageRequest where cell = chat.cell().ok() => chat.post(request, call).await,
+    v1::MarkRoomReadRequest where cell = chat.cell().ok() => chat.mark_read(request, call).await,
 });
 
 /// Returns a copy of the caller's stored read positions, or empty ones.
