@@ -55,8 +55,9 @@ pub trait SampleSurveys: Send + Sync {
 const DEFAULT_DAYS: u32 = 35;
 
 kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
-    v1::CreateSampleHistoryRequest => create_in_task(service, request, call).await,
-    v1::DeleteSampleHistoryRequest => {
+    v1::CreateSampleHistoryRequest where cell = service.context.cluster.first_cell()
+        => create_in_task(service, request, call).await,
+    v1::DeleteSampleHistoryRequest where cell = service.context.cluster.first_cell() => {
         let cell = clear(service, &request.request_id).await?;
         let done = || async { Ok((Transaction::default(), v1::DeleteSampleHistoryResponse {})) };
         service.context.store.write(call, cell, &request.request_id, done).await
@@ -81,9 +82,11 @@ async fn clear(service: &Reporting, request_id: &str) -> Result<u32, Refusal> {
     }
     validate::request_id(request_id)?;
     let cell = (service.context.cluster.first_cell()).ok_or_else(no_routing_config)?;
-    delete::<FactBlock>(service, cell).await?;
-    delete::<StatusDay>(service, cell).await?;
-    replace_surveys(service, cell, Vec::new()).await?;
+    futures::try_join!(
+        delete::<FactBlock>(service, cell),
+        delete::<StatusDay>(service, cell),
+        replace_surveys(service, cell, Vec::new()),
+    )?;
     Ok(cell)
 }
 
@@ -141,7 +144,9 @@ async fn create(
         let response = v1::CreateSampleHistoryResponse { conversations };
         Ok((Transaction::default(), response))
     };
-    context.store.write(call, cell, &request.request_id, rule).await
+    // The task is outside the call's scope.
+    let write = Box::pin(context.store.write(call, cell, &request.request_id, rule));
+    context.store.as_leader("sample history", cell, write).await
 }
 
 /// Returns an agent's status on each day of a period. The last change signs the agent out.
