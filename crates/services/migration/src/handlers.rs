@@ -26,13 +26,24 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 kit::declare_handlers!(|shared: &Shared, request, call| {
     v1::StartImportRequest => start(&shared.service, request, call).await,
-    v1::ContinueImportRequest => resume(&shared.service, request, call).await,
-    v1::CancelImportRequest => cancel(&shared.service, request, call).await,
+    // A token goes to the control group, and only the edge can check its caller again.
+    v1::ContinueImportRequest where cell = shared.service.running_cell_of(&request.import_id)
+        .filter(|_| request.token.is_empty())
+        => resume(&shared.service, request, call).await,
+    v1::CancelImportRequest where cell = shared.service.running_cell_of(&request.import_id)
+        => cancel(&shared.service, request, call).await,
     v1::GetImportRequest => get(&shared.service, request).await,
     v1::ListImportsRequest => list(&shared.service, request).await,
     v1::ListSkippedItemsRequest => list_skipped(&shared.service, request).await,
     v1::DetectEncodingRequest => Ok(detect_encoding(&shared.service, request).await),
 });
+
+impl Service {
+    /// Returns the cell of an import, if it exists.
+    fn running_cell_of(&self, import_id: &str) -> Option<u32> {
+        cell_of(import_id).ok().filter(|cell| !self.context.store.lacks_cell(*cell))
+    }
+}
 
 async fn detect_encoding(
     service: &Service,

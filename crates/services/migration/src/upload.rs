@@ -12,6 +12,7 @@ use interchange::permanent_problem;
 use jiff::tz::TimeZone;
 use kit::{Entity as _, PeerHandler, Stored, not_allowed, require};
 use parking_lot::Mutex;
+use ports::Scope;
 use ports::requests::errors::message_malformed;
 use prost::Message as _;
 use proto_api::rpc::{decode_response, encode};
@@ -162,7 +163,7 @@ async fn receive(
             upload.failure = Some(refused);
         }
     };
-    service.context.env.edge.spawn("import", work).detach();
+    service.context.env.edge.spawn("import", Scope::background("import").run(work)).detach();
     match timeout(WAIT, finished).await {
         Ok(Ok(result)) => result,
         _ => Ok(meanwhile),
