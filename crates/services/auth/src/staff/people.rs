@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use futures::future::try_join_all;
+use futures::future::{join, try_join_all};
 use kit::{CONTROL_GROUP, Entity as _, Scan, Stored, Transaction, require, truncate};
 use ports::requests::errors::{RefusalExt as _, already_exists, field_invalid};
 use ports::requests::{limits, normalize};
@@ -146,8 +146,7 @@ async fn invite(
     let store = &auth.context.store;
     let rule = || {
         Box::pin(async {
-            let decided =
-                store.read_after_barriers(decide_invitations(auth, request, call)).await?;
+            let decided = decide_invitations(auth, request, call).await?;
             agents::apply(auth, call, decided.edits).await?;
             Ok((decided.transaction, decided.response))
         })
@@ -393,14 +392,18 @@ async fn disable(
         Ok(())
     });
     let user = updated.await?;
-    let removed = match settings {
-        // A late retry finds a user who has been enabled again.
-        _ if !user.as_ref().is_some_and(|user| user.disabled) => Ok(()),
-        Ok(settings) if settings.is_empty() => Ok(()),
-        Ok(_) => agents::apply(auth, call, vec![AgentEdit::remove(&agent)]).await,
-        Err(refused) => Err(refused),
+
+    let removal = async {
+        match settings {
+            // A late retry finds a user who has been enabled again.
+            _ if !user.as_ref().is_some_and(|user| user.disabled) => Ok(()),
+            Ok(settings) if settings.is_empty() => Ok(()),
+            Ok(_) => agents::apply(auth, call, vec![AgentEdit::remove(&agent)]).await,
+            Err(refused) => Err(refused),
+        }
     };
-    let unconfirmed_nodes = auth.unconfirmed_nodes().await;
+    let (removed, unconfirmed_nodes) = join(removal, auth.unconfirmed_nodes()).await;
+
     let mut response = v1::DisableUserResponse { user, unconfirmed_nodes, ..Default::default() };
     if let Err(refused) = removed {
         response.last_agent_of = refused.metadata.get("queue").cloned().unwrap_or_default();

@@ -2,6 +2,7 @@
 //!
 //! They are created when they are first needed, so a cluster that never uses them writes nothing.
 
+use futures::future::try_join_all;
 use kit::{CONTROL_GROUP, Transaction};
 use proto_api::v1::{Refusal, Role};
 
@@ -47,7 +48,9 @@ pub(crate) async fn create(auth: &Auth) -> Result<(), Refusal> {
     if !auth.deps.dev_credentials {
         return Ok(());
     }
+
     let store = &auth.context.store;
+    let mut commits = Vec::new();
     for sample in SAMPLE_USERS {
         if store.local_control().get::<User>(sample.name)?.is_some() {
             continue;
@@ -63,7 +66,7 @@ pub(crate) async fn create(auth: &Auth) -> Result<(), Refusal> {
         };
         let mut transaction = Transaction::default();
         user.save(transaction.require_absent::<User>(sample.name));
-        store.commit(CONTROL_GROUP, transaction).await?;
+        commits.push(store.commit(CONTROL_GROUP, transaction));
     }
-    Ok(())
+    try_join_all(commits).await.map(drop)
 }
