@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use ports::requests::errors::{internal, outcome_unknown};
 use proto_api::v1::Refusal;
 use records::limits::TXN_BYTES_MAX;
-use records::{Key, Precondition, Txn, TxnResult};
+use records::{Key, Precondition, Records, Txn, TxnResult};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ use crate::handlers::LeaderHandler;
 use crate::requests::action_error;
 
 /// The longest time for which a transaction waits for another.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(2);
 /// The number of waiting transactions at which they commit at once. A kind of timer runs 64 at a
 /// time, so a backlog of them never waits.
 const WAITING_MAX: usize = 32;
@@ -50,15 +50,23 @@ fn written(txn: &Txn) -> impl Iterator<Item = &Key> {
     txn.puts.iter().map(|record| &record.key).chain(&txn.deletes)
 }
 
+/// Returns true if `writer` can make a precondition false.
+fn may_break(writer: &Txn, precondition: &Precondition) -> bool {
+    match precondition {
+        Precondition::Revision(checked, _) | Precondition::Absent(checked) => {
+            written(writer).any(|key| key == checked)
+        }
+        Precondition::IndexKeyUnused(checked, index_key) => writer.puts.iter().any(|record| {
+            record.key.kind() == checked.kind()
+                && record.index_keys.iter().any(|used| **used == **index_key)
+        }),
+    }
+}
+
 /// Returns true if `writer` changes something that `other` checks or changes.
 fn affects(writer: &Txn, other: &Txn) -> bool {
-    written(writer).any(|key| {
-        let is_checked = other.preconditions.iter().any(|precondition| match precondition {
-            Precondition::Revision(checked, _) | Precondition::Absent(checked) => checked == key,
-            Precondition::IndexKeyUnused(checked, _) => checked.kind() == key.kind(),
-        });
-        is_checked || written(other).any(|own| own == key)
-    })
+    other.preconditions.iter().any(|precondition| may_break(writer, precondition))
+        || written(other).any(|own| written(writer).any(|key| key == own))
 }
 
 /// Returns true if a transaction changes only its own records, and is small.
@@ -88,20 +96,47 @@ struct SharedEntry {
     members: Vec<Pending>,
 }
 
-/// Divides transactions among entries, in their order.
-fn into_entries(all: Vec<Pending>) -> Vec<SharedEntry> {
-    let mut entries = Vec::<SharedEntry>::new();
+impl SharedEntry {
+    fn of(first: Pending) -> Self {
+        Self { txn: first.txn.clone(), term: first.term, members: vec![first] }
+    }
+}
+
+/// Returns true if a record that a transaction has read is known to have changed since.
+fn is_outdated(txn: &Txn, records: &Records) -> bool {
+    let has_changed = |records: Records| {
+        txn.preconditions.iter().any(|precondition| match precondition {
+            Precondition::Revision(key, revision) => {
+                records.get(key).is_none_or(|record| record.revision != *revision)
+            }
+            Precondition::Absent(_) | Precondition::IndexKeyUnused(..) => false,
+        })
+    };
+    records.read_at_once(has_changed).unwrap_or(false)
+}
+
+/// Puts each transaction into the first entry that can take it.
+///
+/// One that is outdated, or conflicts with an earlier one, would make all others in its entry fail.
+fn into_entries(mut all: Vec<Pending>, records: &Records) -> Vec<SharedEntry> {
     // A caller that has stopped waiting may have been replaced by one that decides differently.
-    for next in all.into_iter().filter(|next| !next.outcome.is_closed()) {
-        if let Some(last) = entries.last_mut().filter(|last| last.term == next.term)
-            && join(Arc::make_mut(&mut last.txn), &next.txn)
-        {
-            last.members.push(next);
-        } else {
-            let txn = next.txn.clone();
-            entries.push(SharedEntry { txn, term: next.term, members: vec![next] });
+    all.retain(|next| !next.outcome.is_closed());
+    let is_alone = all.len() == 1;
+    let (outdated, current): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|next| !is_alone && is_outdated(&next.txn, records));
+
+    let mut entries = Vec::<SharedEntry>::new();
+    for next in current {
+        let joined = entries.iter_mut().position(|entry| {
+            entry.term == next.term && join(Arc::make_mut(&mut entry.txn), &next.txn)
+        });
+        match joined {
+            Some(position) => entries[position].members.push(next),
+            None => entries.push(SharedEntry::of(next)),
         }
     }
+
+    entries.extend(outdated.into_iter().map(SharedEntry::of));
     entries
 }
 
@@ -131,7 +166,8 @@ impl LeaderHandler {
         let committing = async move {
             // The tasks that are ready to run may have transactions too.
             tokio::task::yield_now().await;
-            let entries = into_entries(std::mem::take(&mut *leader.waiting_txns.lock()));
+            let waiting = std::mem::take(&mut *leader.waiting_txns.lock());
+            let entries = into_entries(waiting, &leader.handle.view().records());
             join_all(entries.into_iter().map(|entry| leader.commit_entry(entry))).await;
         };
         self.handle.env().edge.spawn("commit", committing).detach();
@@ -161,5 +197,49 @@ impl LeaderHandler {
             CommandResult::Txn(result) => Ok(*result),
             _ => Err(internal("a transaction produced an unexpected result type")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use records::Record;
+
+    use super::*;
+
+    /// Returns a transaction that creates a ticket, unless another one has the same cause.
+    fn creation(id: &str, cause: &str) -> Txn {
+        let key = Key::new("ticket", id);
+        let record = Record::new(key.clone(), Vec::new());
+        Txn {
+            preconditions: vec![Precondition::IndexKeyUnused(key, cause.to_owned())],
+            puts: vec![Record { index_keys: Box::new([cause.into()]), ..record }],
+            ..Txn::default()
+        }
+    }
+
+    #[test]
+    fn creations_share_an_entry_unless_they_claim_the_same_unique_key() {
+        let mut shared = creation("1", "first mail");
+        assert!(join(&mut shared, &creation("2", "second mail")));
+        assert!(!join(&mut shared, &creation("3", "first mail")));
+        assert_eq!(shared.puts.len(), 2);
+    }
+
+    #[test]
+    fn transaction_does_not_join_one_that_is_about_to_fail() {
+        let gone = Precondition::Revision(Key::new("ticket", "deleted"), 7);
+        let outdated = Txn { preconditions: vec![gone], ..creation("0", "old mail") };
+        let conflicting = creation("2", "first mail");
+        let txns = [outdated, creation("1", "first mail"), conflicting, creation("3", "last mail")];
+        let mut all = Vec::new();
+        let mut callers = Vec::new();
+        for txn in txns {
+            let (outcome, caller) = oneshot::channel();
+            all.push(Pending { txn: Arc::new(txn), term: 1, outcome });
+            callers.push(caller);
+        }
+
+        let entries = into_entries(all, &Records::default());
+        assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.members.len())), [2, 1, 1]);
     }
 }
