@@ -171,7 +171,9 @@ impl PeerClient {
             }
         };
         let hints = self.hints.for_peer(self.target);
-        Ok(AppendSession::new(call, input, hints, profile.append_deadline())
+        let (shared, target) = (Arc::clone(&self.shared), self.target);
+        let on_full_disk = Box::new(move || shared.record_full_disk(target, true));
+        Ok(AppendSession::new(call, input, hints, on_full_disk, profile.append_deadline())
             .into_responses()
             .boxed())
     }

@@ -99,6 +99,7 @@ fn append_response(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::Ap
     });
     pb::AppendResponse {
         committed: ahead.as_ref().map(wire::log_id_to_proto),
+        disk_full: log.is_full(),
         ..wire::append_response_to_proto(answer)
     }
 }
@@ -246,7 +247,6 @@ impl InboundHandler for GroupRpcHandler {
         }
         PeerResponse::Append(pb::AppendResponse {
             disk_stalled: disk_stalled || self.context.log.is_full(),
-            disk_full: self.context.log.is_full(),
             ..append_response(&self.context.log, &answer)
         })
     }

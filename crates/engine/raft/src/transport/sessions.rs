@@ -55,6 +55,8 @@ pub(crate) struct AppendSession<S> {
     call: Call,
     input: S,
     hint: PeerLogHint,
+    /// Called when the peer reports that its disk is full.
+    on_full_disk: Box<dyn Fn() + Send>,
     input_ended: bool,
     finished: bool,
     in_flight: VecDeque<InFlightAppend>,
@@ -84,11 +86,18 @@ enum Event {
 }
 
 impl<S> AppendSession<S> {
-    pub(super) fn new(call: Call, input: S, hint: PeerLogHint, response_timeout: Duration) -> Self {
+    pub(super) fn new(
+        call: Call,
+        input: S,
+        hint: PeerLogHint,
+        on_full_disk: Box<dyn Fn() + Send>,
+        response_timeout: Duration,
+    ) -> Self {
         Self {
             call,
             input,
             hint,
+            on_full_disk,
             input_ended: false,
             finished: false,
             in_flight: VecDeque::with_capacity(APPENDS_IN_FLIGHT_MAX),
@@ -240,6 +249,10 @@ impl<S> AppendSession<S> {
                     self.hint.forget();
                 }
                 self.hint.record_committed(answer.committed.take());
+                // Until the next heartbeat, a burst could take the space that elections need.
+                if answer.disk_full {
+                    (self.on_full_disk)();
+                }
                 wire::append_response_from_proto(answer)
                     .map_err(|error| RPCError::Network(NetworkError::new(&error)))
             }
