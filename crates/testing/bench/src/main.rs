@@ -172,8 +172,12 @@ fn run_actions(args: &args::BenchActionsArgs) -> anyhow::Result<()> {
     print(&report, args.output, |Report { actions, rpcs }| {
         [actions::lines(actions), vec![String::new()], rpcs.lines()].concat()
     })?;
-    actions::check_limits(&report.actions)?;
-    report.rpcs.check()
+
+    let checks = [actions::check_limits(&report.actions), report.rpcs.check()];
+    let failures = checks.into_iter().filter_map(Result::err).map(|error| error.to_string());
+    let failures = Vec::from_iter(failures);
+    anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
 }
 
 /// Fails a run that lost messages. A slow run still succeeds, because speed depends on the machine.
