@@ -1,5 +1,6 @@
 //! Exports and erases what the channels store about a customer.
 
+use futures::future::try_join_all;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
     Address, AddressHolder, AddressUse, DataSubject, Entity, PersonalData, Redaction, Scan,
@@ -9,6 +10,7 @@ use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
 use crate::inbound::masking::{mask_mail, mask_text};
+use crate::inbound::screening::suspended;
 use crate::model::{identity, identity_id, identity_key};
 use crate::service::Channels;
 use crate::stored::{
@@ -96,6 +98,29 @@ impl Channels {
         Ok(data)
     }
 
+    async fn erase_cell(&self, cell: u32, identity: &Address) -> Result<(), Refusal> {
+        let id = &identity_id(identity);
+        futures::try_join!(
+            self.erase_held(cell, identity),
+            self.erase_all::<Queued>(cell, identity, delete::<Queued>),
+            self.erase_all::<LastInbound>(cell, identity, delete::<LastInbound>),
+            self.erase_all::<Routing>(cell, identity, delete::<Routing>),
+            self.erase_all::<Synonym>(cell, identity, delete::<Synonym>),
+            self.erase_all::<SuspendedBody>(cell, identity, suspended::remove),
+            self.erase_one::<Contact>(cell, id),
+            self.erase_one::<Usage>(cell, id),
+            self.erase_one::<Alias>(cell, id),
+            self.erase_one::<Synonym>(cell, id),
+        )?;
+        Ok(())
+    }
+
+    async fn erase_one<E: Entity>(&self, cell: u32, id: &str) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let found = store.get::<E>(cell, id).await?.map(|found| (cell, found.value));
+        store.delete_all(Vec::from_iter(found)).await
+    }
+
     /// Commits the writes that `erase` adds for each of an identity's records of one kind.
     async fn erase_all<E: Entity>(
         &self,
@@ -129,7 +154,7 @@ impl PersonalData for Channels {
         for cell in self.context.store.cells() {
             exports.push(self.export_cell(cell, &subject.identity));
         }
-        Ok(futures::future::try_join_all(exports).await?.into_iter().flatten().collect())
+        Ok(try_join_all(exports).await?.into_iter().flatten().collect())
     }
 
     /// A messenger can know a number's owner under another ID, such as a WhatsApp user ID.
@@ -168,26 +193,11 @@ impl PersonalData for Channels {
 
     /// An opt-out stays, because the address must still receive nothing. It holds only a hash.
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let identity = &subject.identity;
-        let id = identity_id(identity);
+        let mut erasures = Vec::new();
         for cell in self.context.store.cells() {
-            self.erase_held(cell, identity).await?;
-            self.erase_all::<Queued>(cell, identity, delete::<Queued>).await?;
-            self.erase_all::<LastInbound>(cell, identity, delete::<LastInbound>).await?;
-            self.erase_all::<Routing>(cell, identity, delete::<Routing>).await?;
-            self.erase_all::<Synonym>(cell, identity, delete::<Synonym>).await?;
-            self.erase_all::<SuspendedBody>(
-                cell,
-                identity,
-                crate::inbound::screening::suspended::remove,
-            )
-            .await?;
-            let mut writes = Transaction::default();
-            writes.delete::<Contact>(&id).delete::<Usage>(&id);
-            writes.delete::<Alias>(&id).delete::<Synonym>(&id);
-            self.commit(cell, writes).await?;
+            erasures.push(self.erase_cell(cell, &subject.identity));
         }
-        Ok(())
+        try_join_all(erasures).await.map(drop)
     }
 
     async fn erase_request(&self, request: &SingleRequest) -> Result<(), Refusal> {

@@ -76,12 +76,8 @@ impl Customers {
             }
             Some(_) => return Err(not_allowed("the identity belongs to another profile")),
         }
-        let writes = self.save(Some(found), profile)?;
         let change = async {
-            match &own {
-                Some(own) => self.lock(own, id).await?,
-                None => self.claim(added, id).await?,
-            }
+            let writes = self.save(Some(found), profile, own.as_slice()).await?;
             self.commit(cell_of(id)?, writes).await
         };
         within_lease(change).await?;

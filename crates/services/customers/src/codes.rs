@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use kit::wording::locales;
-use kit::{Address, Credential, Stored, Transaction, not_allowed};
+use kit::{Address, Credential, Stored, Transaction, not_allowed, retry_on_conflict};
 use ports::requests::errors::field_invalid;
 use ports::requests::validate;
 use proto_api::v1::transcript_item::Content;
@@ -39,8 +39,11 @@ kit::entity!(|code| Code {
 });
 
 kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
-    v1::SendVerificationCodeRequest => send(service, request, call).await,
-    v1::ConfirmVerificationCodeRequest => confirm(service, request, call).await,
+    v1::SendVerificationCodeRequest where cell = service.common_cell(&[&request.customer_id], &[])
+        => send(service, request, call).await,
+    v1::ConfirmVerificationCodeRequest
+        where cell = service.common_cell(&[&request.customer_id], &[])
+        => confirm(service, request, call).await,
 });
 
 fn code_id(profile: &Profile, identity: &Address) -> String {
@@ -117,6 +120,7 @@ async fn send(
     let language = &profile.details().language;
     let text = &locales::format(language, "server.customers.verificationCode", &values);
     let key = &format!("code-{}", request.request_id);
+    store.end_leader_reads().await?;
     channels.send(&identity, CodeMessage { key, text, language, credential }).await?;
     Ok(v1::SendVerificationCodeResponse {})
 }
@@ -210,6 +214,38 @@ async fn witness(
     Ok(Address::of(&conversation))
 }
 
+/// Returns the code with this ID if `guess` is right. The caller must commit only if it is unchanged.
+///
+/// No one learns that a guess is wrong before it has been counted, so concurrent guesses are limited too.
+async fn check_guess(
+    service: &Customers,
+    cell: u32,
+    id: &str,
+    guess: &str,
+) -> Result<Stored<Code>, Refusal> {
+    let wrong = || field_invalid("code", "is wrong or has expired");
+    let store = &service.context.store;
+    retry_on_conflict!({
+        let found = store.get::<Code>(cell, id).await?.ok_or_else(wrong)?;
+        let code = &found.value;
+        if code.attempts >= ATTEMPTS_MAX
+            || code.expires_wall_ms <= service.context.now_ms()
+            || service.context.is_revoked(&code.credential(cell)).await?
+        {
+            return Err(wrong());
+        }
+        if code.digits == guess {
+            return Ok(found);
+        }
+
+        let mut count = Transaction::default();
+        count.update(&found, &Code { attempts: code.attempts + 1, ..code.clone() });
+        if store.commit(cell, count).await?.is_some() {
+            return Err(wrong());
+        }
+    })
+}
+
 async fn confirm(
     service: &Customers,
     request: &v1::ConfirmVerificationCodeRequest,
@@ -224,30 +260,13 @@ async fn confirm(
             let problem = "is not a conversation of this customer";
             return Err(field_invalid("conversation_id", problem));
         }
-        let wrong = || field_invalid("code", "is wrong or has expired");
-        let cell = cell_of(&profile.id)?;
         let id = code_id(&profile, identity);
-        let before = service.context.store.get::<Code>(cell, &id).await?;
-        let before = before.ok_or_else(wrong)?;
-        let mut code = before.value.clone();
-        if code.attempts >= ATTEMPTS_MAX || code.expires_wall_ms <= service.context.now_ms() {
-            return Err(wrong());
-        }
-        if service.context.is_revoked(&code.credential(cell)).await? {
-            return Err(wrong());
-        }
-        // The attempt counts before the comparison, so that concurrent guesses are limited too.
-        code.attempts += 1;
-        let mut count = Transaction::default();
-        count.update(&before, &code);
-        service.commit(cell, count).await?;
-        if code.digits != request.code.trim() {
-            return Err(wrong());
-        }
+        let code = check_guess(service, cell_of(&profile.id)?, &id, request.code.trim()).await?;
+
         let unused_group = service.context.env.random.uuid();
         profile.prove(&[identity.clone(), witness], &unused_group);
-        let mut writes = service.save(Some(&found), profile)?;
-        writes.delete::<Code>(&id);
+        let mut writes = service.save(Some(&found), profile, &[]).await?;
+        writes.require_unchanged(&code).delete::<Code>(&id);
         Ok((writes, ()))
     };
     service.change(call, &request.customer_id, &request.request_id, rule).await?;

@@ -127,7 +127,7 @@ impl Customers {
     ) -> Result<(), Refusal> {
         let mut profile = found.value.clone();
         profile.remove(identity);
-        let writes = self.save(Some(found), profile)?;
+        let writes = self.save(Some(found), profile, &[]).await?;
         if self.context.store.commit(cell_of(&found.value.id)?, writes).await?.is_some() {
             self.settle(&found.value.id).await;
         }

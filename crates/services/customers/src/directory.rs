@@ -1,38 +1,33 @@
-//! Finds profiles, and orders the writes of a change that spans cells.
+//! Finds profiles through the pointers of their identities, and keeps those up to date.
 //!
-//! A change takes effect in one transaction, on one profile. Before it, the change claims the
-//! pointers of new identities, or locks the profile to merge. Neither has an effect by itself, and
-//! both lapse after [`LEASE_MS`]. The transaction also stores a [`PointerUpdate`], whose timer brings
-//! the pointers up to date if the handler could not. So a change may stop at any step.
+//! [`saving`](crate::saving) writes the pointers in a profile's own cell together with it. For any other
+//! it stores a [`PointerUpdate`], whose job runs at once.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use kit::{Address, DAY_MS, Entity as _, Job, Next, Stored, Transaction};
-use ports::requests::errors::{
-    RefusalExt as _, already_exists, is_transient, outcome_unknown, refusal,
-};
+use kit::{Address, DAY_MS, Entity as _, Job, Next, Stored, Transaction, retry_on_conflict};
+use ports::requests::errors::{RefusalExt as _, is_transient, outcome_unknown, refusal};
 use ports::requests::limits;
 use ports::requests::shared_records::customer_records;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use tokio::time::timeout;
 
-use crate::Customers;
-use crate::integration::changes::merged_or_separated;
-use crate::integration::events;
 use crate::model::{cell_of, hash_of};
 use crate::stored::{Member, Pointer, PointerUpdate, Profile};
+use crate::{Customers, v1};
 
 /// How long a claim or a lock lasts. It exceeds [`CHANGE_TIMEOUT`] by more than any clock skew.
 pub(crate) const LEASE_MS: u64 = 3 * CHANGE_TIMEOUT.as_millis() as u64;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a handler tries to update the pointers before it leaves them to the timer.
-const INLINE_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
-const UPDATE_DELAY_MS: u64 = 2_000;
+/// How long a change that a conversation may follow at once waits for its pointers in other cells.
+const POINTER_WAIT: Duration = Duration::from_secs(1);
+/// How long a client's edit waits for them. That is enough for a cell nearby, and for no distant one.
+const EDIT_POINTER_WAIT: Duration = Duration::from_millis(80);
 /// How long a pointer update waits for a cell to return.
-const UPDATE_RETENTION_MS: u64 = 7 * DAY_MS;
+pub(crate) const UPDATE_RETENTION_MS: u64 = 7 * DAY_MS;
 
 kit::entity!(|pointer| Pointer {
     kind: customer_records::IDENTITY,
@@ -100,6 +95,19 @@ impl Customers {
         cluster.cell_for_customer(&identity.account, &identity.customer)
     }
 
+    /// Returns the running cell that has all of these profiles and identities. Its leader commits their
+    /// change in one round trip. A change that spans cells takes no fewer there than at any other node.
+    pub(crate) fn common_cell(&self, ids: &[&str], identities: &[v1::Identity]) -> Option<u32> {
+        let homes = identities
+            .iter()
+            .map(|given| self.home_cell(&self.respelled(&given.account, &given.address)).ok());
+        let mut cells = ids.iter().map(|id| cell_of(id).ok()).chain(homes);
+
+        let first = cells.next()??;
+        let is_common = cells.all(|cell| cell == Some(first));
+        (is_common && self.context.store.cells().contains(&first)).then_some(first)
+    }
+
     /// Looks up an identity. This normally takes two reads. An obsolete pointer in one of the
     /// account's cells does not hide a valid one in another.
     pub(crate) async fn lookup(&self, identity: &Address) -> Result<Lookup, Refusal> {
@@ -139,29 +147,6 @@ impl Customers {
         Ok(writes)
     }
 
-    /// Reserves identities for a profile, or fails with `ALREADY_EXISTS` before it reserves any.
-    pub(crate) async fn claim(&self, identities: &[Address], id: &str) -> Result<(), Refusal> {
-        let lookups = Vec::from_iter(identities.iter().map(|identity| self.lookup(identity)));
-        let mut claims = Vec::new();
-        for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
-            match &found.profile {
-                Some(owner) if owner.value.id == id => continue,
-                Some(owner) => return Err(already_exists(Profile::KIND, &owner.value.id)),
-                None => {}
-            }
-            let pointer = Pointer {
-                id: hash_of(identity),
-                profile_id: id.to_owned(),
-                claimed_until_wall_ms: self.context.now_ms() + LEASE_MS,
-                expires_wall_ms: self.context.now_ms() + UPDATE_RETENTION_MS,
-                ..Pointer::default()
-            };
-            let cell = self.home_cell(identity)?;
-            claims.push(self.commit(cell, self.take(cell, &found, &pointer)?));
-        }
-        try_join_all(claims).await.map(drop)
-    }
-
     /// Commits a transaction, or fails with a retry hint if a precondition does not hold.
     pub(crate) async fn commit(&self, cell: u32, writes: Transaction) -> Result<(), Refusal> {
         let committed = self.context.store.commit(cell, writes).await?;
@@ -173,72 +158,12 @@ impl Customers {
         if self.context.now_ms() < profile.locked_until_wall_ms { Err(busy()) } else { Ok(()) }
     }
 
-    /// Returns the writes that store a new or edited profile, which is then no longer automatic.
-    pub(crate) fn save(
-        &self,
-        before: Option<&Stored<Profile>>,
-        profile: Profile,
-    ) -> Result<Transaction, Refusal> {
-        let (_, update, mut writes) = self.save_without_pointers(before, profile)?;
-        writes.put(&update);
-        Ok(writes)
-    }
-
-    /// Like [`Self::save`], for a caller who writes the pointers too. Returns the saved profile, and
-    /// the update that the writes lack.
-    pub(crate) fn save_without_pointers(
-        &self,
-        before: Option<&Stored<Profile>>,
-        mut profile: Profile,
-    ) -> Result<(Profile, PointerUpdate, Transaction), Refusal> {
-        self.check_unlocked(&profile)?;
-        profile.merged_into.clear();
-        profile.locked_until_wall_ms = 0;
-        profile.expires_wall_ms = 0;
-        profile.updated_wall_ms = self.context.now_ms();
-        profile.revision = self.context.store.era().next(profile.revision);
-        let mut members = profile.members.clone();
-        let removed = before.iter().flat_map(|before| &before.value.members);
-        let removed = removed.filter(|member| profile.member(&member.identity()).is_none());
-        members.extend(removed.cloned());
-
-        let earlier = before.map(|before| &before.value);
-        let update = PointerUpdate {
-            moves_tickets: moves_tickets(earlier, &profile),
-            relisted_ids: merged_or_separated(earlier, &profile),
-            ..self.pointer_update(&profile.id, members)
-        };
-        let mut writes = Transaction::default();
-        writes.create_or_update(before, &profile);
-        events::announce(earlier, &profile, &mut writes);
-        Ok((profile, update, writes))
-    }
-
-    /// Stores details that no person has edited. An automatic profile stays so, and the retention
-    /// period does not restart.
-    pub(crate) async fn store_quietly(
-        &self,
-        found: &Stored<Profile>,
-        mut profile: Profile,
-    ) -> Result<(), Refusal> {
-        self.check_unlocked(&profile)?;
-        profile.revision = self.context.store.era().next(profile.revision);
-        let update = PointerUpdate {
-            moves_tickets: moves_tickets(Some(&found.value), &profile),
-            ..self.pointer_update(&profile.id, profile.members.clone())
-        };
-        let mut writes = Transaction::default();
-        writes.update(found, &profile).put(&update);
-        events::announce(Some(&found.value), &profile, &mut writes);
-        self.commit(cell_of(&profile.id)?, writes).await
-    }
-
     pub(crate) fn pointer_update(&self, profile_id: &str, members: Vec<Member>) -> PointerUpdate {
         PointerUpdate {
             id: format!("{profile_id}/{}", self.context.env.random.uuid()),
             profile_id: profile_id.to_owned(),
             members,
-            due_wall_ms: self.context.now_ms() + UPDATE_DELAY_MS,
+            due_wall_ms: self.context.now_ms().max(1),
             expires_wall_ms: self.context.now_ms() + UPDATE_RETENTION_MS,
             moves_tickets: false,
             relisted_ids: Vec::new(),
@@ -275,35 +200,57 @@ impl Customers {
         };
         let write = self.context.store.write(call, cell, request_id, checked);
         let response = within_lease(write).await?;
-        self.settle(&target).await;
+        self.settle_edit(&target).await;
         Ok(response)
     }
 
-    /// Tries to apply a profile's pending pointer updates, so that the next conversation sees them.
+    /// Tries to update a profile's pointers in other cells before its job does, so that the next
+    /// conversation sees them.
     pub(crate) async fn settle(&self, id: &str) {
-        drop(timeout(INLINE_UPDATE_TIMEOUT, Box::pin(self.apply_pending(id))).await);
+        drop(timeout(POINTER_WAIT, Box::pin(self.update_pointers_elsewhere(id))).await);
+    }
+
+    /// Like [`Self::settle`], for a client who should not wait for a distant cell.
+    pub(crate) async fn settle_edit(&self, id: &str) {
+        drop(timeout(EDIT_POINTER_WAIT, self.settle(id)).await);
+    }
+
+    async fn update_pointers_elsewhere(&self, id: &str) -> Result<(), Refusal> {
+        let cell = cell_of(id)?;
+        for mut update in self.pending_updates(id).await? {
+            update.members.retain(|member| self.home_cell(&member.identity()).ok() != Some(cell));
+            self.update_pointers(&update).await?;
+        }
+        Ok(())
+    }
+
+    async fn pending_updates(&self, id: &str) -> Result<Vec<PointerUpdate>, Refusal> {
+        let scan = kit::Scan::prefix(PointerUpdate::KIND, kit::Order::Id, id);
+        self.context.store.scan_values(cell_of(id)?, scan).await
     }
 
     /// Applies and deletes a profile's pending pointer updates.
     pub(crate) async fn apply_pending(&self, id: &str) -> Result<(), Refusal> {
         let cell = cell_of(id)?;
-        let scan = kit::Scan::prefix(PointerUpdate::KIND, kit::Order::Id, id);
-        let pending = self.context.store.scan::<PointerUpdate>(cell, scan).await?;
-        for update in pending.items {
-            self.apply(&update.value).await?;
+        for update in self.pending_updates(id).await? {
+            self.apply(&update).await?;
             let mut writes = Transaction::default();
-            writes.delete::<PointerUpdate>(&update.value.id);
+            writes.delete::<PointerUpdate>(&update.id);
             self.commit(cell, writes).await?;
         }
         Ok(())
     }
 
-    async fn apply(&self, update: &PointerUpdate) -> Result<(), Refusal> {
+    async fn update_pointers(&self, update: &PointerUpdate) -> Result<(), Refusal> {
         let mut updates = Vec::new();
         for member in &update.members {
             updates.push(self.update_pointer(member.identity(), &update.profile_id));
         }
-        try_join_all(updates).await?;
+        try_join_all(updates).await.map(drop)
+    }
+
+    async fn apply(&self, update: &PointerUpdate) -> Result<(), Refusal> {
+        self.update_pointers(update).await?;
         for id in &update.relisted_ids {
             self.relist(id).await?;
         }
@@ -328,16 +275,26 @@ impl Customers {
     }
 
     /// Makes an identity's pointer agree with its profile, and moves it to the identity's current
-    /// cell. The pointer is read before the profile, so a stale update fails its precondition.
+    /// cell. A handler and the job can do this at the same time.
     pub(crate) async fn update_pointer(&self, identity: Address, id: &str) -> Result<(), Refusal> {
-        let Lookup { pointer, profile } = self.lookup(&identity).await?;
+        retry_on_conflict!({
+            match self.try_update_pointer(&identity, id).await {
+                Err(refused) if refused.reason() == ErrorReason::Conflict => {}
+                done => return done,
+            }
+        })
+    }
+
+    /// The pointer is read before the profile, so a stale update fails its precondition.
+    async fn try_update_pointer(&self, identity: &Address, id: &str) -> Result<(), Refusal> {
+        let Lookup { pointer, profile } = self.lookup(identity).await?;
         let now_ms = self.context.now_ms();
         let is_claimed = pointer.iter().any(|(_, read)| read.value.claimed_until_wall_ms > now_ms);
         // After a restore, a pointer can still name the identity's former profile.
         let is_free = profile.is_none() && !is_claimed;
         let profile = if is_free { self.resolve(id).await? } else { profile };
-        let wanted = profile.and_then(|profile| pointer_to(&profile.value, &identity));
-        let home = self.home_cell(&identity).ok();
+        let wanted = profile.and_then(|profile| pointer_to(&profile.value, identity));
+        let home = self.home_cell(identity).ok();
         let home = home.or(pointer.as_ref().map(|pointer| pointer.0));
         if let Some((wanted, home)) = wanted.as_ref().zip(home) {
             let before =
@@ -365,16 +322,6 @@ impl Customers {
     }
 }
 
-/// Returns true if a change of a profile can give one of its identities another organization.
-fn moves_tickets(before: Option<&Profile>, after: &Profile) -> bool {
-    let organization = after.organization();
-    match before {
-        Some(before) if before.organization() != organization => true,
-        Some(before) if before.members == after.members => false,
-        _ => !organization.is_empty(),
-    }
-}
-
 /// Returns the pointer that an identity needs, or `None` if the profile does not have it.
 pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointer> {
     let member = profile.member(identity)?;
@@ -396,14 +343,14 @@ pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointe
     })
 }
 
-/// Applies the pointer updates that their handlers left behind.
+/// The job of [`PointerUpdate`].
 pub(crate) struct PointerJob(pub(crate) Arc<Customers>);
 
 #[dyn_async::dyn_async]
 impl Job for PointerJob {
     type Record = PointerUpdate;
 
-    const HORIZON_MS: Option<u64> = Some(UPDATE_DELAY_MS);
+    const HORIZON_MS: Option<u64> = Some(0);
 
     async fn run(
         &self,

@@ -7,7 +7,8 @@
 //! | --- | --- |
 //! | `model` | The records, validation and verification groups. |
 //! | `addresses` | The form of an address, and the records in which a customer has given one. |
-//! | `directory` | Lookups, and the order of writes across cells. |
+//! | `directory` | Lookups, and the job that keeps the pointers in other cells up to date. |
+//! | `saving` | The transaction of a change, and the order of its writes across cells. |
 //! | `profiles`, `merge`, `search` | Reading and editing profiles. |
 //! | `organizations` | The companies that customers belong to. |
 //! | `contacts` | Profiles that are created on first contact. |
@@ -45,6 +46,7 @@ mod proof;
 mod repair;
 mod requests;
 mod respell;
+mod saving;
 mod search;
 #[cfg(test)]
 mod service_test;
@@ -60,8 +62,8 @@ pub use addresses::accounts::{ChannelAccounts, ChannelInfo, CodeMessage};
 pub use addresses::address_form::{self, AddressForm};
 pub use addresses::email_address;
 pub use addresses::given::{
-    GivenAddress, contact_address, identify_addresses, index_addresses, with_address,
-    with_address_keys,
+    GivenAddress, contact_address, forget_in_each, identify_addresses, index_addresses,
+    with_address, with_address_keys,
 };
 pub use codes::VERIFICATION_CODE_PREFIX;
 pub use crm::CrmOrder;

@@ -11,14 +11,16 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::access::require_supervisor;
-use crate::directory::{LEASE_MS, busy};
-use crate::model::cell_of;
+use crate::directory::LEASE_MS;
 use crate::stored::{Member, Merged, Profile};
 use crate::{Customers, v1};
 
 kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
-    v1::MergeCustomersRequest => merge(service, request, call).await,
-    v1::UnmergeCustomerRequest => unmerge(service, request, call).await,
+    v1::MergeCustomersRequest
+        where cell = service.common_cell(&[&request.customer_id, &request.merged_customer_id], &[])
+        => merge(service, request, call).await,
+    v1::UnmergeCustomerRequest where cell = service.common_cell(&[&request.merged_customer_id], &[])
+        => unmerge(service, request, call).await,
 });
 
 impl Customers {
@@ -45,8 +47,9 @@ impl Customers {
         self.check_residency(profile, &[])
     }
 
-    /// Prepares `other` to be merged into the profile `id`, and keeps it from changing meanwhile.
-    pub(crate) async fn lock(&self, other: &Stored<Profile>, id: &str) -> Result<(), Refusal> {
+    /// Returns the writes that prepare `other` to be merged into the profile `id`, and keep it from
+    /// changing meanwhile.
+    pub(crate) fn lock(&self, other: &Stored<Profile>, id: &str) -> Result<Transaction, Refusal> {
         if other.value.merged_into != id {
             self.check_unlocked(&other.value)?;
         }
@@ -58,7 +61,7 @@ impl Customers {
         };
         let mut writes = Transaction::default();
         writes.update(other, &locked);
-        self.commit(cell_of(&locked.id)?, writes).await
+        Ok(writes)
     }
 }
 
@@ -76,9 +79,7 @@ async fn merge(
         }
         require_supervisor(caller)?;
         service.absorb(&mut profile, &other.value)?;
-        let writes = service.save(Some(&found), profile)?;
-        service.lock(&other, &found.value.id).await?;
-        Ok((writes, ()))
+        Ok((service.save(Some(&found), profile, &[other]).await?, ()))
     };
     service.change(call, &request.customer_id, &request.request_id, rule).await?;
     Ok(v1::MergeCustomersResponse { customer: service.written(&request.customer_id, call).await? })
@@ -124,14 +125,7 @@ async fn separate(
         }
         profile.merged.retain(|merged| merged.id != id);
         profile.members.retain(|member| member.origin != id);
-        let writes = service.save(Some(&found), profile)?;
-        // The merge has committed, so its lock is no longer needed.
-        let current = service.read(id).await?.ok_or_else(busy)?;
-        let unlocked = Profile { locked_until_wall_ms: 0, ..current.value.clone() };
-        let mut unlock = Transaction::default();
-        unlock.update(&current, &unlocked);
-        service.commit(cell_of(id)?, unlock).await?;
-        Ok((writes, ()))
+        Ok((service.save(Some(&found), profile, &[]).await?, ()))
     };
     service.change(call, &other.value.merged_into, &request.request_id, rule).await
 }

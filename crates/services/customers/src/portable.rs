@@ -156,7 +156,7 @@ impl Customers {
         {
             return Ok(());
         }
-        let mut writes = self.save(Some(found), profile)?;
+        let mut writes = self.save(Some(found), profile, &[]).await?;
         writes.append(claim);
         self.commit(cell_of(&found.value.id)?, writes).await
     }
@@ -188,8 +188,7 @@ impl Customers {
             writes.create(&Profile { updated_wall_ms: now_ms, revision: 1, ..profile });
             return Ok(Some((cell, writes)));
         }
-        self.claim(&profile.identities(), &id).await?;
-        let mut writes = self.save(None, profile)?;
+        let mut writes = self.save(None, profile, &[]).await?;
         writes.append(claim);
         writes.require_absent::<Tombstone>(&hash_of(first));
         self.commit(cell, writes).await?;

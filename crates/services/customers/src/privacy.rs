@@ -10,6 +10,7 @@
 pub(crate) mod erasure;
 pub(crate) mod export;
 pub(crate) mod matches;
+mod ordered_writes;
 pub(crate) mod portable_erasures;
 pub(crate) mod restored;
 mod single_requests;

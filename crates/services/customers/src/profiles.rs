@@ -19,10 +19,15 @@ use crate::{Customers, crm, v1};
 kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
     v1::GetCustomerRequest where cell = kit::conversation_cell(&request.conversation_id)
         => get(service, request, call).await,
-    v1::CreateCustomerRequest => create(service, request, call).await,
-    v1::UpdateCustomerRequest => update(service, request, call).await,
-    v1::AddIdentityRequest => add(service, request, call).await,
-    v1::RemoveIdentityRequest => remove(service, request, call).await,
+    v1::CreateCustomerRequest where cell = service.common_cell(&[], &request.identities)
+        => create(service, request, call).await,
+    v1::UpdateCustomerRequest where cell = service.common_cell(&[&request.customer_id], &[])
+        => update(service, request, call).await,
+    v1::AddIdentityRequest
+        where cell = service.common_cell(&[&request.customer_id], request.identity.as_slice())
+        => add(service, request, call).await,
+    v1::RemoveIdentityRequest where cell = service.common_cell(&[&request.customer_id], &[])
+        => remove(service, request, call).await,
 });
 
 async fn get(
@@ -137,7 +142,7 @@ async fn create(
         Some(earlier) => earlier,
         None => insert(service, request, call).await?,
     };
-    service.settle(&created.id).await;
+    service.settle_edit(&created.id).await;
     let customer = service.written(&created.id, call).await?;
     Ok(v1::CreateCustomerResponse { customer_id: created.id, customer })
 }
@@ -179,10 +184,9 @@ async fn insert(
         if service.read(&id).await?.is_some() {
             return Err(already_exists(Profile::KIND, &id));
         }
-        let mut writes = service.save(None, profile.clone())?;
-        // This comes first, because a refusal must not leave the identities claimed.
-        writes.append(Box::pin(service.claim_external_id_as(caller, None, &profile)).await?);
-        service.claim(&identities, &id).await?;
+        let external_id = Box::pin(service.claim_external_id_as(caller, None, &profile)).await?;
+        let mut writes = service.save(None, profile.clone(), &[]).await?;
+        writes.append(external_id);
         writes.attribute_events(&caller.label());
         writes.audit_detail("customer_id", id.clone());
         Ok((writes, Reference::to(&id)))
@@ -216,9 +220,10 @@ async fn update(
             writes.require_unchanged(&found);
             return Ok((writes, ()));
         }
-        let mut writes = service.save(Some(&found), profile.clone())?;
         let claim = service.claim_external_id_as(principal(call)?, Some(&found), &profile);
-        writes.append(Box::pin(claim).await?);
+        let external_id = Box::pin(claim).await?;
+        let mut writes = service.save(Some(&found), profile, &[]).await?;
+        writes.append(external_id);
         Ok((writes, ()))
     };
     service.change(call, &request.customer_id, &request.request_id, rule).await?;
@@ -240,9 +245,7 @@ async fn add(
         if given.verified {
             profile.vouch_for(&added[0]);
         }
-        let writes = service.save(Some(&found), profile)?;
-        service.claim(added, &found.value.id).await?;
-        Ok((writes, ()))
+        Ok((service.save(Some(&found), profile, &[]).await?, ()))
     };
     service.change(call, &request.customer_id, &request.request_id, rule).await?;
     Ok(v1::AddIdentityResponse { customer: service.written(&request.customer_id, call).await? })
@@ -268,8 +271,7 @@ async fn remove(
         if profile.members.iter().all(|member| !member.origin.is_empty()) {
             return Err(not_allowed("a profile's last identity cannot be removed"));
         }
-        let writes = service.save(Some(&found), profile)?;
-        Ok((writes, ()))
+        Ok((service.save(Some(&found), profile, &[]).await?, ()))
     };
     service.change(call, &request.customer_id, &request.request_id, rule).await?;
     Ok(v1::RemoveIdentityResponse { customer: service.written(&request.customer_id, call).await? })

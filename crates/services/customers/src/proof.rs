@@ -160,14 +160,9 @@ impl Customers {
         if before.is_some_and(|before| before.value == plan.after) {
             return Ok(false);
         }
-        let mut writes = self.save(before, plan.after.clone())?;
-        writes.append(Box::pin(self.claim_external_id(before, &plan.after)).await?);
-        let mut added = identities.to_vec();
-        for other in &plan.absorbed {
-            added.retain(|identity| other.value.member(identity).is_none());
-            self.lock(other, id).await?;
-        }
-        self.claim(&added, id).await?;
+        let external_id = Box::pin(self.claim_external_id(before, &plan.after)).await?;
+        let mut writes = self.save(before, plan.after.clone(), &plan.absorbed).await?;
+        writes.append(external_id);
         self.commit(cell_of(id)?, writes).await?;
         self.settle(id).await;
         Ok(before.is_none())

@@ -10,6 +10,7 @@ use kit::{CONTROL_GROUP, Entity as _, Job, Next, Order, Scan, Snapshot, Stored, 
 use proto_api::v1::Refusal;
 
 use crate::Customers;
+use crate::model::cell_of;
 use crate::stored::{Member, Profile, ProfileRepair};
 
 kit::entity!(|repair| ProfileRepair {
@@ -72,7 +73,7 @@ impl Customers {
                 && other.value.id == merged.id
                 && other.value.updated_wall_ms <= merged.wall_ms
             {
-                self.lock(&other, &profile.id).await?;
+                self.commit(cell_of(&merged.id)?, self.lock(&other, &profile.id)?).await?;
             }
         }
         Ok(())

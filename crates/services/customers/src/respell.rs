@@ -183,18 +183,10 @@ impl Customers {
         former: &Address,
         current: &Address,
     ) -> Result<(), Refusal> {
-        self.check_unlocked(&found.value)?;
         let mut profile = found.value.clone();
         profile.respell(former, current)?;
-        profile.revision = self.context.store.era().next(profile.revision);
-        let mut writes = Transaction::default();
-        writes.update(found, &profile);
-        crate::integration::events::announce(Some(&found.value), &profile, &mut writes);
-        writes.put(&self.pointer_update(&profile.id, profile.members.clone()));
-
-        self.claim(std::slice::from_ref(current), &profile.id).await?;
-        self.commit(cell_of(&profile.id)?, writes).await?;
-        self.settle(&profile.id).await;
+        self.store_quietly(found, profile).await?;
+        self.settle(&found.value.id).await;
         Ok(())
     }
 
@@ -211,9 +203,8 @@ impl Customers {
         self.absorb(&mut profile, &merged.value)?;
         profile.details = Some(profile.details().or(merged.value.details()));
         profile.respell(former, current)?;
-        let writes = self.save(Some(target), profile)?;
 
-        self.lock(merged, id).await?;
+        let writes = self.save(Some(target), profile, std::slice::from_ref(merged)).await?;
         self.commit(cell_of(id)?, writes).await?;
         self.settle(id).await;
         Ok(())

@@ -974,6 +974,79 @@ async fn erasure_of_an_unknown_identity_reports_that_nothing_was_found() {
     assert_eq!(fixture.call(erase).await.unwrap().identities, 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn address_is_listed_exported_and_erased_in_a_cluster_without_accounts() {
+    let fixture = Fixture::new();
+    fixture.edit_routing(|config| config.channel_accounts.clear());
+    let identity = Some(IdentityKey { account: String::new(), address: at(MAIL).customer });
+
+    let list = ListCustomerMatchesRequest { identity: identity.clone(), ..Default::default() };
+    assert_eq!(fixture.call(list).await.unwrap().matches, []);
+
+    let export = ExportCustomerRequest { identity: identity.clone(), ..Default::default() };
+    assert_eq!(fixture.call(export).await.unwrap().conversations, []);
+
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        reason: "request 15".to_owned(),
+        identity,
+        ..Default::default()
+    };
+    assert_eq!(fixture.call(erase).await.unwrap().identities, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_within_one_cell_is_one_transaction_that_includes_the_pointers() {
+    let fixture = Fixture::new();
+    fixture.import("level,identity.app-us\ngold,ann\n").await;
+    let ann = fixture.id_of("app-us:ann").await;
+    let eve = fixture.id_of("c1-3").await;
+    let cell = fixture.context.store.replica(1).unwrap();
+    let before = cell.records().revision();
+
+    fixture.add(Role::Admin, &ann, identity("web-us:ann", true)).await.unwrap();
+    assert_eq!(fixture.level("web-us:ann").await.unwrap(), "gold");
+    fixture.merge(&ann, &eve).await.unwrap();
+    assert_eq!(fixture.level("web-us:eve").await.unwrap(), "gold");
+    let unmerge = UnmergeCustomerRequest { request_id: fixture.id(), merged_customer_id: eve };
+    fixture.call(unmerge).await.unwrap();
+    assert_eq!(fixture.level("web-us:eve").await.unwrap(), "");
+    let remove = RemoveIdentityRequest {
+        request_id: fixture.id(),
+        customer_id: ann,
+        identity: key("web-us:ann"),
+    };
+    fixture.call(remove).await.unwrap();
+    assert_eq!(fixture.level("web-us:ann").await, None);
+
+    assert_eq!(cell.records().revision(), before + 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_of_two_concurrent_changes_gets_an_identity() {
+    // The profiles are in the identity's cell, or in another.
+    for (first, second) in [("c1-1", "c1-3"), ("c1-1", "c1-2"), ("c1-2", "c1-1")] {
+        let fixture = Fixture::new();
+        let service = &fixture.service;
+        let mut prepared = Vec::new();
+        for conversation in [first, second] {
+            let id = fixture.id_of(conversation).await;
+            let found = service.read(&id).await.unwrap().unwrap();
+            let mut profile = found.value.clone();
+            profile.add(&at("web-us:new")).unwrap();
+            prepared.push((cell_of(&id).unwrap(), service.save(Some(&found), profile, &[]).await));
+        }
+
+        let mut commits = 0;
+        for (cell, writes) in prepared {
+            if let Ok(writes) = writes {
+                commits += u32::from(service.commit(cell, writes).await.is_ok());
+            }
+        }
+        assert_eq!(commits, 1, "{first}, {second}");
+    }
+}
+
 /// A service that stores its data again for as long as the customer has no tombstone.
 struct Translator {
     context: ServiceContext,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, MINUTE_MS, Order, PersonalData, Redaction,
     Scan, SingleRequest, Snapshot, Stored, Transaction, contended, not_allowed, retry_on_conflict,
@@ -126,12 +127,12 @@ impl Files {
     async fn describe_allowed(&self, name: &str, bytes: &Bytes) -> Result<Description, Refusal> {
         let settings = self.settings()?;
         settings.check_size(bytes.len() as u64)?;
-        let description = self.describe(name, bytes, settings.allowed_types).await;
+        let description = self.examine(name, bytes, settings.allowed_types).await;
         description.ok_or_else(|| not_allowed("this type of file is not allowed"))
     }
 
     /// Runs [`content::describe`] on the compute pool.
-    pub(crate) async fn describe(
+    pub(crate) async fn examine(
         &self,
         name: &str,
         bytes: &Bytes,
@@ -661,13 +662,14 @@ impl PersonalData for Files {
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let owner = model::owner_hash(&subject.identity);
         let now_ms = self.context.now_ms();
+        let delete = |writes: &mut Transaction, file: &Stored<File>| {
+            model::delete(writes, file, now_ms);
+        };
+        let mut deletions = Vec::new();
         for cell in self.context.store.cells() {
-            let delete = |writes: &mut Transaction, file: &Stored<File>| {
-                model::delete(writes, file, now_ms);
-            };
-            self.change_owned(cell, &owner, delete).await?;
+            deletions.push(self.change_owned(cell, &owner, delete));
         }
-        Ok(())
+        try_join_all(deletions).await.map(drop)
     }
 
     /// Changes only names, and none of a file that only other tickets have. A redacted file is deleted

@@ -78,6 +78,8 @@ pub struct Reporting {
     jobs: Arc<scan::jobs::Jobs>,
     /// Locked while sample history is being created.
     sampling: Arc<tokio::sync::Mutex<()>>,
+    /// When this node last began to erase a customer.
+    last_erasure: Arc<parking_lot::Mutex<Option<tokio::time::Instant>>>,
 }
 
 /// Adds the service to a node. [`crate::register`] also adds those that build on it.
@@ -92,6 +94,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, deps: Deps) -
     let service = Arc::new(Reporting {
         sample_surveys: LateBound::default(),
         sampling: Arc::default(),
+        last_erasure: Arc::default(),
         context: context.clone(),
         staff,
         placement,

@@ -3,6 +3,7 @@
 //! A `Recording` names no customer, and outlives an erased call so that its timer deletes the files
 //! on Asterisk.
 
+use futures::future::try_join_all;
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
     Address, DataSubject, Entity as _, PersonalData, Redaction, Scan, Stored, Transaction,
@@ -17,6 +18,8 @@ use crate::stored::Call;
 
 /// How long the controller may take to hang up the channels of a deleted call.
 const HANG_UP_MS: u64 = 10_000;
+/// The calls that an erasure deletes concurrently.
+const ERASED_AT_ONCE: usize = 128;
 
 fn to_json(call: &Call) -> Value {
     let choices = (call.choices.iter())
@@ -63,16 +66,23 @@ impl PersonalData for CallRecords {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for (cell, call) in self.of_customer(&subject.identity).await? {
-            let mut writes = Transaction::default();
-            writes.require_unchanged(&call).delete::<Call>(&call.value.id);
-            // The controller hangs up a call that is gone, and then the timer deletes its files.
-            let unfinished =
-                finished_recording(&call.value, &Call::default(), self.0.now_ms() + HANG_UP_MS);
-            if let Some(recording) = unfinished {
-                writes.put(&recording);
+        let calls = self.of_customer(&subject.identity).await?;
+        for batch in calls.chunks(ERASED_AT_ONCE) {
+            let mut commits = Vec::new();
+            for (cell, call) in batch {
+                let mut writes = Transaction::default();
+                writes.require_unchanged(call).delete::<Call>(&call.value.id);
+                // The controller hangs up a call that is gone, and then the timer deletes its files.
+                let unfinished =
+                    finished_recording(&call.value, &Call::default(), self.0.now_ms() + HANG_UP_MS);
+                if let Some(recording) = unfinished {
+                    writes.put(&recording);
+                }
+                commits.push(self.0.store.commit(*cell, writes));
             }
-            self.0.store.commit(cell, writes).await?.ok_or_else(contended)?;
+            if try_join_all(commits).await?.contains(&None) {
+                return Err(contended());
+            }
         }
         Ok(())
     }

@@ -172,12 +172,9 @@ impl PersonalData for Lifecycle {
 
     /// A callback is nothing without its number.
     async fn forget(&self, address: &str) -> Result<(), Refusal> {
-        for (cell, found) in customers::with_address::<Callback>(&self.0, address).await? {
-            let mut writes = Transaction::default();
-            writes.delete::<Callback>(&found.value.conversation_id);
-            self.0.store.commit(cell, writes).await?;
-        }
-        Ok(())
+        let found = customers::with_address::<Callback>(&self.0, address).await?;
+        let callbacks = found.into_iter().map(|(cell, found)| (cell, found.value)).collect();
+        self.0.store.delete_all(callbacks).await
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
@@ -186,12 +183,7 @@ impl PersonalData for Lifecycle {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let callbacks = self.0.store.get_by_conversation::<Callback>(&subject.conversation_ids);
-        for (cell, callback) in callbacks.await? {
-            let mut writes = Transaction::default();
-            writes.delete::<Callback>(&callback.conversation_id);
-            self.0.store.commit(cell, writes).await?;
-        }
-        Ok(())
+        self.0.store.delete_all(callbacks.await?).await
     }
 
     /// A callback has no message text.

@@ -325,12 +325,7 @@ impl PersonalData for Incidents {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for (cell, found) in self.records_of(&subject.identity).await? {
-            let mut writes = Transaction::default();
-            writes.delete::<Affected>(&found.id());
-            self.context.store.commit(cell, writes).await?;
-        }
-        Ok(())
+        self.context.store.delete_all(self.records_of(&subject.identity).await?).await
     }
 
     async fn export_request(

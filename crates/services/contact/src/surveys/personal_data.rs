@@ -2,7 +2,10 @@
 //!
 //! Invariant: an erasure keeps the scores, as the reports do, so that both have the same CSAT.
 
-use kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest, Transaction};
+use futures::future::try_join_all;
+use kit::{
+    DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest, Store, Transaction,
+};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
@@ -53,6 +56,28 @@ impl Surveys {
     }
 }
 
+/// Erases a cell's records of the customer who has this index key.
+async fn erase_in(store: &Store, cell: u32, key: &str) -> Result<(), Refusal> {
+    let mut writes = Transaction::default();
+    // Reading first keeps the customer's ID out of the logs of the other cells.
+    if store.get::<QuietPeriod>(cell, key).await?.is_some() {
+        writes.delete::<QuietPeriod>(key);
+    }
+
+    let surveys = store.scan_values::<Survey>(cell, Scan::index_key(Survey::KIND, key)).await?;
+    for batch in surveys.chunks(ERASED_PER_COMMIT) {
+        for survey in batch {
+            erase_survey(survey, &mut writes);
+        }
+        writes.use_reserve();
+        store.commit(cell, std::mem::take(&mut writes)).await?;
+    }
+    if !writes.is_empty() {
+        store.commit(cell, writes).await?;
+    }
+    Ok(())
+}
+
 #[dyn_async::dyn_async]
 impl PersonalData for Surveys {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
@@ -80,25 +105,11 @@ impl PersonalData for Surveys {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let key = subject.identity.index_key();
-        let store = &self.context.store;
-        for cell in store.cells() {
-            let scan = Scan::index_key(Survey::KIND, &key);
-            for batch in store.scan_values::<Survey>(cell, scan).await?.chunks(ERASED_PER_COMMIT) {
-                let mut writes = Transaction::default();
-                for survey in batch {
-                    erase_survey(survey, &mut writes);
-                }
-                writes.use_reserve();
-                store.commit(cell, writes).await?;
-            }
-            // Reading first keeps the customer's ID out of the logs of the other cells.
-            if store.get::<QuietPeriod>(cell, &key).await?.is_some() {
-                let mut writes = Transaction::default();
-                writes.delete::<QuietPeriod>(&key);
-                store.commit(cell, writes).await?;
-            }
+        let mut erasures = Vec::new();
+        for cell in self.context.store.cells() {
+            erasures.push(erase_in(&self.context.store, cell, &key));
         }
-        Ok(())
+        try_join_all(erasures).await.map(drop)
     }
 
     /// The ticket for a bad score repeats the survey's comment.

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use kit::recovery::erasures::IdentitySearch;
-use kit::{Address, Entity, Order, Scan, ServiceContext, Stored, Transaction, contended};
+use kit::{
+    Address, Entity, Order, Scan, ServiceContext, Stored, Transaction, contended, retry_on_conflict,
+};
 use ports::requests::normalize;
 use ports::requests::shared_records::customer_records::identity_id;
 use proto_api::v1::Refusal;
@@ -26,6 +28,8 @@ const DIGITS_MIN: usize = 7;
 const INDEX_INTERVAL: Duration = Duration::from_secs(60);
 /// The records that one transaction indexes. A change of any of them fails it.
 const INDEXED_PER_COMMIT: usize = 100;
+/// The records from which an erasure removes an address concurrently.
+const FORGOTTEN_AT_ONCE: usize = 128;
 
 /// A record that can have addresses. Its index keys must include [`Self::address_keys`].
 pub trait GivenAddress: Entity {
@@ -104,6 +108,33 @@ pub async fn with_address_keys<E: GivenAddress>(
         }
     }
     Ok(found)
+}
+
+/// Replaces each record that has a [`contact_address`] with what `without_address` makes of it.
+///
+/// # Errors
+/// Returns a failure to reach one of the cells, or `CONFLICT` if the records keep changing.
+pub async fn forget_in_each<E: GivenAddress>(
+    context: &ServiceContext,
+    address: &str,
+    without_address: fn(&E) -> E,
+) -> Result<(), Refusal> {
+    retry_on_conflict!({
+        let mut is_done = true;
+        let mut found = with_address::<E>(context, address).await?;
+        while !found.is_empty() {
+            let mut commits = Vec::new();
+            for (cell, read) in found.drain(..found.len().min(FORGOTTEN_AT_ONCE)) {
+                let mut writes = Transaction::default();
+                writes.update(&read, &without_address(&read.value)).use_reserve();
+                commits.push(context.store.commit(cell, writes));
+            }
+            is_done &= !try_join_all(commits).await?.contains(&None);
+        }
+        if is_done {
+            return Ok(());
+        }
+    })
 }
 
 /// Passes the addresses in all records of a kind to `search`, as identities on every account.

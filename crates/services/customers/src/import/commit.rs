@@ -10,7 +10,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 
 use super::{CONCURRENT_ROWS, Person};
 use crate::Customers;
-use crate::directory::{pointer_to, within_lease};
+use crate::directory::within_lease;
 use crate::model::cell_of;
 use crate::proof::Plan;
 
@@ -66,27 +66,18 @@ impl Customers {
 
     async fn commit_plans(&self, plans: &[(&Person, &Plan)]) -> Result<(), Refusal> {
         let mut preparations = Vec::new();
-        for (person, plan) in plans {
-            preparations.push(self.writes_of(person, plan));
+        for (_, plan) in plans {
+            preparations.push(self.writes_of(plan));
         }
         let all: Vec<_> =
             stream::iter(preparations).buffered(CONCURRENT_ROWS).try_collect().await?;
         commit_together(&self.context.store, all).await
     }
 
-    async fn writes_of(&self, person: &Person, plan: &Plan) -> Result<(u32, Transaction), Refusal> {
+    async fn writes_of(&self, plan: &Plan) -> Result<(u32, Transaction), Refusal> {
         let before = plan.before.as_ref();
-        let cell = cell_of(&plan.after.id)?;
-        let (saved, update, mut writes) = self.save_without_pointers(before, plan.after.clone())?;
-        for (identity, found) in person.identities.iter().zip(&plan.lookups) {
-            let pointer = pointer_to(&saved, identity).unwrap_or_default();
-            writes.append(self.take(cell, found, &pointer)?);
-        }
-        if update.moves_tickets {
-            writes.put(&update);
-        }
-
-        writes.append(Box::pin(self.claim_external_id(before, &saved)).await?);
-        Ok((cell, writes))
+        let mut writes = self.save(before, plan.after.clone(), &[]).await?;
+        writes.append(Box::pin(self.claim_external_id(before, &plan.after)).await?);
+        Ok((cell_of(&plan.after.id)?, writes))
     }
 }

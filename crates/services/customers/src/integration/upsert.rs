@@ -15,17 +15,18 @@ use ports::requests::normalize;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
-use crate::directory::{Lookup, busy, pointer_to, within_lease};
+use crate::directory::{Lookup, busy, within_lease};
 use crate::model::{cell_of, profile_id};
 use crate::profiles::{parse_identity, set_details};
-use crate::stored::{Pointer, Profile};
+use crate::stored::Profile;
 use crate::{Customers, v1};
 
 /// The [`Reference::number`] of a profile that the call has created.
 const CREATED: u64 = 1;
 
 kit::declare_handlers!(|service: &Arc<Customers>, request, call| {
-    v1::UpsertCustomerRequest => Box::pin(upsert(service, request, call)).await,
+    v1::UpsertCustomerRequest where cell = service.common_cell(&[], &request.identities)
+        => Box::pin(upsert(service, request, call)).await,
 });
 
 /// A validated request.
@@ -45,8 +46,6 @@ struct Plan {
     after: Profile,
     /// The automatic profiles of the other identities.
     absorbed: Vec<Stored<Profile>>,
-    /// The identities that no profile has.
-    added: Vec<(Address, Lookup)>,
 }
 
 impl Upsert<'_> {
@@ -88,7 +87,6 @@ impl Upsert<'_> {
 
         service.check_residency(&after, &self.identities)?;
         let mut absorbed = Vec::new();
-        let mut added = Vec::new();
         for (identity, found) in self.identities.iter().zip(lookups) {
             if after.member(identity).is_some() {
                 continue;
@@ -104,7 +102,6 @@ impl Upsert<'_> {
                 absorbed.push(owner.clone());
             } else {
                 after.add(identity)?;
-                added.push((identity.clone(), found));
             }
         }
         for (identity, given) in self.identities.iter().zip(&self.request.identities) {
@@ -120,7 +117,7 @@ impl Upsert<'_> {
             details.external_id.clone_from(&self.external_id);
         }
         set_details(service, &mut after, &details, self.call).await?;
-        Ok(Plan { before, after, absorbed, added })
+        Ok(Plan { before, after, absorbed })
     }
 
     /// Makes the claims that a plan needs, and returns the transaction with which it takes effect.
@@ -133,30 +130,18 @@ impl Upsert<'_> {
             return Ok(writes);
         }
 
-        let mut writes = service.save(before, after.clone())?;
-        writes.attribute_events(&self.caller.label());
-        match service.claim_external_id(before, after).await {
-            // Another call has just given the ID to a profile, which the next attempt changes.
+        let prepared = async {
+            let external_id = service.claim_external_id(before, after).await?;
+            let mut writes = service.save(before, after.clone(), &plan.absorbed).await?;
+            writes.append(external_id);
+            Ok::<_, Refusal>(writes)
+        };
+        let mut writes = match prepared.await {
+            // Another call has just taken the ID or an identity, which the next plan finds.
             Err(refused) if refused.reason() == ErrorReason::AlreadyExists => return Err(busy()),
-            claimed => writes.append(claimed?),
-        }
-        for other in &plan.absorbed {
-            service.lock(other, &after.id).await?;
-        }
-
-        // A pointer that commits with the profile leaves no claim behind if another call wins.
-        let cell = cell_of(&after.id)?;
-        let mut elsewhere = Vec::new();
-        for (identity, found) in &plan.added {
-            if service.home_cell(identity)? == cell {
-                let pointer = pointer_to(after, identity).unwrap_or_default();
-                let lasting = Pointer { expires_wall_ms: 0, ..pointer };
-                writes.append(service.take(cell, found, &lasting)?);
-            } else {
-                elsewhere.push(identity.clone());
-            }
-        }
-        service.claim(&elsewhere, &after.id).await?;
+            prepared => prepared?,
+        };
+        writes.attribute_events(&self.caller.label());
         Ok(writes)
     }
 
@@ -219,7 +204,7 @@ async fn upsert(
         Some(earlier) => earlier,
         None => validate(service, request, call).await?.execute().await?,
     };
-    service.settle(&written.id).await;
+    service.settle_edit(&written.id).await;
     Ok(v1::UpsertCustomerResponse {
         customer: service.written(&written.id, call).await?,
         created: written.number == CREATED,

@@ -1,10 +1,14 @@
 //! Runs erasures. Each is an [`ErasureJob`], whose timer fires until it has completed.
 //!
-//! An erasure goes from the leaves to the root: the other services need the conversations' IDs, which
-//! the tombstones hide. Until the tombstones are written, a service can still read a conversation
-//! and store something about it, such as a translation. The services therefore erase once more after
-//! that. A ticket can also open a conversation until it is deleted, and so can the customer. The job
-//! repeats while one is open, or is later than the tombstone.
+//! A person waits for it, and each step takes a round trip between sites, so a pass has few:
+//!
+//! 1. It lists the conversations.
+//! 2. It stores their IDs, which the tombstones hide, then writes those, and ends the open ones.
+//!    Meanwhile, the other services erase their records.
+//! 3. The services erase once more. Until now they could read a conversation and store something about
+//!    it, such as a translation. A ticket could also open a conversation, and the customer still can. The
+//!    pass is repeated while one is open, or is later than the tombstone.
+//! 4. It deletes the profile and the pointers, and drops the identities from the job.
 //!
 //! Invariant: every step can be repeated, and a job drops its identities before it asks for the purge.
 //!
@@ -13,7 +17,7 @@
 //! for the other jobs that have one of its identities. The engine dates a later conversation after the
 //! tombstone, whatever its own clock shows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,24 +25,27 @@ use futures::future::{join_all, try_join_all};
 use kit::integration::deletions;
 use kit::recovery::erasures::{ERASURE_JOB, Tombstone, Unlisted};
 use kit::{
-    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Job, Next, Scan, ServiceContext,
-    Stored, Transaction,
+    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Job, Next, PersonalData, Scan,
+    ServiceContext, Stored, Transaction,
 };
-use ports::requests::errors::internal;
+use ports::requests::errors::{internal, is_conversation_gone};
 use ports::requests::validate;
 use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Refusal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::Customers;
 use crate::directory::busy;
 use crate::model::{IDENTITIES_MAX, cell_of, hash_of};
+use crate::privacy::ordered_writes::OrderedWrites;
 use crate::stored::{ErasedIdentity, ErasureJob, Pointer, Profile};
 
-const CONCURRENT_ENDS: usize = 32;
+const CONCURRENT_ENDS: usize = 128;
 /// The conversations of one identity that a job remembers. Only recent ones gain data while it runs.
 const REMEMBERED_MAX: usize = 200;
-/// How often a caller looks whether a job has completed.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a caller looks in this node's replica whether a job has completed.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// How long one run of a job waits for the other jobs of its request.
+const AWAITED_WAIT: Duration = Duration::from_secs(10);
 
 const _: () = assert!(IDENTITIES_MAX <= records::limits::INDEX_KEYS_MAX);
 
@@ -86,9 +93,10 @@ impl ErasureJob {
     }
 }
 
-/// An identity whose conversations have ended, and whose records were deleted once.
-struct Cleared {
+/// An identity's conversations at the start of a pass.
+struct Listed {
     subject: DataSubject,
+    open: Vec<ConversationSummary>,
     /// The time for its tombstones, in Unix milliseconds.
     erased_wall_ms: u64,
 }
@@ -116,13 +124,12 @@ impl Job for Eraser {
         }
 
         let is_done = job.value.identities.is_empty()
-            && Box::pin(service.has_outlasted_awaited(&job.value)).await?
-            && Box::pin(service.close_fences(&job.value)).await?;
+            && Box::pin(service.conclude(&job.value)).await?
+            && Box::pin(service.outlasts_awaited(&job.value)).await;
         if !is_done {
             return Ok(Next::Wait);
         }
 
-        service.context.store.request_purge(service.context.now_ms()).await?;
         // The pass has saved its progress, so the record is newer than `due`.
         writes.require_unchanged(&job).delete::<ErasureJob>(&job.value.id);
         Ok(Next::Written)
@@ -143,26 +150,46 @@ impl Customers {
 
     /// Waits until a job has completed. This has no deadline, and outlasts an outage of the cell.
     pub(crate) async fn until_erased(&self, cell: u32, id: &str) {
-        while !matches!(self.context.store.get::<ErasureJob>(cell, id).await, Ok(None)) {
+        self.wait_while(cell, id, |_| true).await;
+    }
+
+    /// Waits while a job exists and `is_running`.
+    async fn wait_while(&self, cell: u32, id: &str, is_running: fn(&ErasureJob) -> bool) {
+        let store = &self.context.store;
+        let look = || async {
+            let found = store.get::<ErasureJob>(cell, id).await?;
+            Ok::<_, Refusal>(found.is_none_or(|found| !is_running(&found.value)))
+        };
+
+        // Once a read has shown the job, a replica that lacks it is ahead, and needs no barrier.
+        let mut is_over = look().await;
+        while is_over != Ok(true) {
             sleep(POLL_INTERVAL).await;
+            is_over = match is_over {
+                Ok(_) => store.read_back(look()).await,
+                Err(_) => look().await,
+            };
         }
     }
 
-    /// Returns true if the other jobs of the same request have completed.
-    async fn has_outlasted_awaited(&self, job: &ErasureJob) -> Result<bool, Refusal> {
-        let store = &self.context.store;
-        // A cell that was abandoned has taken its job with it.
-        let awaited = job.awaited.iter().filter(|at| !self.context.cluster.is_abandoned(at.cell));
-        let reads = awaited.map(|at| store.get::<ErasureJob>(at.cell, &at.id));
+    /// Waits for the other jobs of the same request, and returns false if they take long.
+    async fn outlasts_awaited(&self, job: &ErasureJob) -> bool {
         // Two requests can wait for each other's jobs, so it is enough that such a job has erased all.
-        let only_waits =
-            |other: &ErasureJob| other.identities.is_empty() && !other.awaited.is_empty();
-        Ok(try_join_all(reads).await?.iter().flatten().all(|other| only_waits(&other.value)))
+        let is_running =
+            |other: &ErasureJob| !other.identities.is_empty() || other.awaited.is_empty();
+        let mut waits = Vec::new();
+        for at in &job.awaited {
+            // A cell that was abandoned has taken its job with it.
+            if !self.context.cluster.is_abandoned(at.cell) {
+                waits.push(self.wait_while(at.cell, &at.id, is_running));
+            }
+        }
+        timeout(AWAITED_WAIT, join_all(waits)).await.is_ok()
     }
 
-    /// Closes the fences of a job that has dropped its identities, and of the other jobs that had one
-    /// of them. Returns false, and closes none, while one of those is still erasing.
-    async fn close_fences(&self, job: &ErasureJob) -> Result<bool, Refusal> {
+    /// Asks for the purge of a job that has dropped its identities. Also closes its fence, and those of
+    /// the other jobs that had one of them. Returns false, and does neither, while one is still erasing.
+    async fn conclude(&self, job: &ErasureJob) -> Result<bool, Refusal> {
         let mut scans = Vec::new();
         for hash in &job.identity_hashes {
             let scan = Scan::index_key(ErasureJob::KIND, hash);
@@ -175,22 +202,11 @@ impl Customers {
             }
             fence_ids.insert(other.fence_id);
         }
-        for id in fence_ids {
-            Fence::new(&self.context, &id).close().await?;
-        }
-        Ok(true)
-    }
 
-    /// Commits `writes` together with the changes that were made to `job`.
-    async fn save_job(
-        &self,
-        cell: u32,
-        job: &mut Stored<ErasureJob>,
-        mut writes: Transaction,
-    ) -> Result<(), Refusal> {
-        writes.require_unchanged(&*job).put(&job.value).use_reserve();
-        job.revision = self.context.store.commit(cell, writes).await?.ok_or_else(busy)?;
-        Ok(())
+        let fences = Vec::from_iter(fence_ids.iter().map(|id| Fence::new(&self.context, id)));
+        let closings = try_join_all(fences.iter().map(Fence::close));
+        futures::try_join!(self.context.store.request_purge(self.context.now_ms()), closings)?;
+        Ok(true)
     }
 
     /// Erases a job's identities, and drops them from the job unless one has a new conversation.
@@ -198,83 +214,123 @@ impl Customers {
         let first = job.value.identities.first().map(ErasedIdentity::identity).unwrap_or_default();
         if kit::SingleRequest::ticket_of(&first).is_some() {
             Box::pin(self.erase_request(cell, &first)).await?;
-            job.value.identities.clear();
-            return self.save_job(cell, job, Transaction::default()).await;
+            return self.drop_identities(cell, job, OrderedWrites::new(self)).await;
         }
 
-        for cleared in Box::pin(self.erase_identities(cell, job)).await? {
-            let identity = cleared.subject.identity;
+        let listings = Vec::from_iter(job.value.identities.iter().map(|own| self.list(own)));
+        let all = try_join_all(listings).await?;
+
+        // After a crash, the tombstones would hide the conversations that the job does not remember.
+        if all.iter().any(|listed| listed.subject.conversation_ids.len() > REMEMBERED_MAX) {
+            self.erase_in_services(&all).await?;
+        }
+
+        // Both run to their end, so that a cell that is down holds up only what needs it.
+        let store = &self.context.store;
+        let hiding = store.read_write_after_barriers(self.hide(cell, job, &all));
+        let erasing = store.read_write_after_barriers(self.erase_in_services(&all));
+        let (hidden, erased) = futures::join!(Box::pin(hiding), Box::pin(erasing));
+        hidden.and(erased)?;
+
+        // This normally finds nothing, and then shares one barrier with the reads that follow.
+        self.erase_in_services(&all).await?;
+
+        for listed in all {
+            let identity = listed.subject.identity;
             // The open ones come first, so that one that ends in between is not missed.
             let open = self.unended(&identity).await?;
             let (_, opened_ms) = self.subject(identity).await?;
-            if !open.is_empty() || opened_ms > cleared.erased_wall_ms {
+            if !open.is_empty() || opened_ms > listed.erased_wall_ms {
                 return Ok(());
             }
         }
         Box::pin(self.erase_profiles(cell, job)).await
     }
 
-    async fn erase_identities(
-        &self,
-        cell: u32,
-        job: &mut Stored<ErasureJob>,
-    ) -> Result<Vec<Cleared>, Refusal> {
-        let mut clearing = Vec::new();
-        for erased in &job.value.identities {
-            clearing.push(self.clear(cell, job, erased));
-        }
-        let all_cleared = try_join_all(clearing).await?;
-        let before = job.value.clone();
-        for (erased, cleared) in job.value.identities.iter_mut().zip(&all_cleared) {
-            let latest = cleared.subject.conversation_ids.iter().take(REMEMBERED_MAX);
-            erased.conversation_ids = latest.cloned().collect();
-        }
-        if job.value != before {
-            self.save_job(cell, job, Transaction::default()).await?;
-        }
-        let mut hiding = Vec::new();
-        for cleared in &all_cleared {
-            hiding.push(self.hide(cleared));
-        }
-        try_join_all(hiding).await?;
-        Ok(all_cleared)
-    }
-
-    /// Ends an identity's conversations, and deletes what the other services store about it.
-    async fn clear(
-        &self,
-        cell: u32,
-        job: &Stored<ErasureJob>,
-        erased: &ErasedIdentity,
-    ) -> Result<Cleared, Refusal> {
-        let mut latest_ms = self.context.now_ms();
+    async fn list(&self, erased: &ErasedIdentity) -> Result<Listed, Refusal> {
+        let now_ms = self.context.now_ms();
         let open = self.unended(&erased.identity()).await?;
-        // The fence does not stop commands for the engine. If the job is unchanged after the listing,
-        // these conversations are older than its success.
-        let current = self.context.store.get::<ErasureJob>(cell, &job.value.id).await?;
-        if current.is_none_or(|current| current.revision != job.revision) {
-            return Err(busy());
-        }
-        for batch in open.chunks(CONCURRENT_ENDS) {
-            let mut ends = Vec::new();
-            for conversation in batch {
-                latest_ms = latest_ms.max(conversation.opened_wall_ms);
-                ends.push(self.end(conversation));
-            }
-            try_join_all(ends).await?;
-        }
-        let (mut subject, opened_ms) = self.subject(erased.identity()).await?;
+        let (mut subject, ended_ms) = self.subject(erased.identity()).await?;
         for id in &erased.conversation_ids {
             if !subject.conversation_ids.contains(id) {
                 subject.conversation_ids.push(id.clone());
             }
         }
-        self.erase_in_services(&subject).await?;
+
         // A cell's clock can be ahead of this node's.
-        Ok(Cleared { subject, erased_wall_ms: latest_ms.max(opened_ms) })
+        let opened = open.iter().map(|conversation| conversation.opened_wall_ms);
+        let erased_wall_ms = opened.fold(now_ms.max(ended_ms), u64::max);
+        Ok(Listed { subject, open, erased_wall_ms })
     }
 
-    pub(crate) async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
+    /// Stores the IDs of the conversations in the job, writes the tombstones, and ends the open ones.
+    async fn hide(
+        &self,
+        cell: u32,
+        job: &mut Stored<ErasureJob>,
+        all: &[Listed],
+    ) -> Result<(), Refusal> {
+        let mut tombstones = self.tombstones_for(all).await?;
+        let mut writes = tombstones.remove(&cell).unwrap_or_default();
+
+        let mut remembering = job.value.clone();
+        for (erased, listed) in remembering.identities.iter_mut().zip(all) {
+            let latest = listed.subject.conversation_ids.iter().take(REMEMBERED_MAX);
+            erased.conversation_ids = latest.cloned().collect();
+        }
+
+        // The fence does not stop commands for the engine. If the job is unchanged after the listing,
+        // these conversations are older than its success.
+        writes.require_unchanged(&*job).use_reserve();
+        if remembering == job.value {
+            self.commit(cell, writes).await?;
+        } else {
+            writes.put(&remembering);
+            let revision = self.context.store.commit(cell, writes).await?.ok_or_else(busy)?;
+            *job = Stored { value: remembering, revision };
+        }
+
+        let mut elsewhere = Vec::new();
+        for (cell, writes) in tombstones {
+            elsewhere.push(self.commit(cell, writes));
+        }
+        let open = Vec::from_iter(all.iter().flat_map(|listed| listed.open.clone()));
+        futures::try_join!(try_join_all(elsewhere), self.end_all(&open)).map(drop)
+    }
+
+    /// Returns the tombstones that each cell lacks.
+    async fn tombstones_for(&self, all: &[Listed]) -> Result<BTreeMap<u32, Transaction>, Refusal> {
+        let mut by_cell = BTreeMap::<u32, Transaction>::new();
+        for Listed { subject, erased_wall_ms, .. } in all {
+            let mut cells =
+                BTreeSet::from_iter(self.context.cluster.account_cells(&subject.identity.account)?);
+            for id in &subject.conversation_ids {
+                cells.insert(validate::conversation(id)?.cell.0);
+            }
+
+            let id = hash_of(&subject.identity);
+            for cell in cells {
+                let writes = by_cell.entry(cell).or_default();
+                self.add_tombstone(cell, &id, *erased_wall_ms, writes).await?;
+            }
+        }
+        by_cell.retain(|_, writes| !writes.is_empty());
+        Ok(by_cell)
+    }
+
+    /// Ends conversations. One that has ended meanwhile can already be hidden.
+    pub(crate) async fn end_all(&self, open: &[ConversationSummary]) -> Result<(), Refusal> {
+        for batch in open.chunks(CONCURRENT_ENDS) {
+            let mut ends = Vec::new();
+            for conversation in batch {
+                ends.push(self.end(conversation));
+            }
+            try_join_all(ends).await?;
+        }
+        Ok(())
+    }
+
+    async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
         let request = EndConversationRequest {
             conversation_id: open.conversation_id.clone(),
             request_id: self.context.env.random.uuid(),
@@ -283,153 +339,183 @@ impl Customers {
             unless_unread_after: None,
         };
         match self.context.api.call_as_system(&request).await {
-            Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),
-            _ => Ok(()),
+            Err(refused) if refused.reason() == ErrorReason::ConversationClosed => Ok(()),
+            Err(refused) if is_conversation_gone(&refused) => Ok(()),
+            ended => ended.map(drop),
         }
     }
 
-    /// Asks all services at once, because each of them makes round trips to every site. They read
-    /// this node's replicas, so that only their writes add round trips.
-    async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
+    /// Asks all services at once, for all identities.
+    async fn erase_in_services(&self, all: &[Listed]) -> Result<(), Refusal> {
         let services = self.personal_data();
-        let address = &self.address_in(&subject.identity);
         let mut erasures = Vec::new();
-        for service in &services {
-            erasures.push(self.context.store.read_write_after_barriers(async move {
-                service.erase(subject).await?;
-                match address {
-                    Some(address) => service.forget(address).await,
-                    None => Ok(()),
-                }
-            }));
+        for listed in all {
+            for service in &services {
+                erasures.push(self.erase_in(&**service, &listed.subject));
+            }
         }
         join_all(erasures).await.into_iter().collect()
     }
 
-    /// Writes an identity's tombstones, and deletes what was stored about it in the meantime.
-    async fn hide(&self, cleared: &Cleared) -> Result<(), Refusal> {
-        let subject = &cleared.subject;
-        let mut cells =
-            BTreeSet::from_iter(self.context.cluster.account_cells(&subject.identity.account)?);
-        for id in &subject.conversation_ids {
-            cells.insert(validate::conversation(id)?.cell.0);
+    async fn erase_in(
+        &self,
+        service: &dyn PersonalData,
+        subject: &DataSubject,
+    ) -> Result<(), Refusal> {
+        service.erase(subject).await?;
+        match self.address_in(&subject.identity) {
+            Some(address) => service.forget(&address).await,
+            None => Ok(()),
         }
-        let id = hash_of(&subject.identity);
-        for cell in cells {
-            self.write_tombstone(cell, &id, cleared.erased_wall_ms).await?;
-        }
-        self.erase_in_services(subject).await
     }
 
-    /// Writes a tombstone, unless the cell has one for the identity that is at least as late.
-    pub(crate) async fn write_tombstone(
+    /// Adds a tombstone to `writes`, unless the cell has one for the identity that is at least as late.
+    pub(crate) async fn add_tombstone(
         &self,
         cell: u32,
         id: &str,
         erased_wall_ms: u64,
+        writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let before = self.context.store.get::<Tombstone>(cell, id).await?;
-        let earlier_ms = before.as_ref().map(|before| before.value.erased_wall_ms);
-        if earlier_ms >= Some(erased_wall_ms) {
-            return Ok(());
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(before.as_ref(), &Tombstone { erased_wall_ms, id: id.to_owned() });
-        writes.put(&Unlisted { due_wall_ms: 1 }).use_reserve();
-        self.commit(cell, writes).await
+        match &before {
+            Some(before) if before.value.erased_wall_ms >= erased_wall_ms => return Ok(()),
+            Some(before) => writes.require_unchanged(before),
+            None => writes.require_absent::<Tombstone>(id),
+        };
+        writes.overwrite(&Tombstone { erased_wall_ms, id: id.to_owned() });
+        writes.overwrite(&Unlisted { due_wall_ms: 1 }).use_reserve();
+        Ok(())
     }
 
     /// Deletes the job's profile and what else points to its identities, and then drops those from
     /// the job.
     async fn erase_profiles(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
+        let identities = Vec::from_iter(job.value.identities.iter().map(ErasedIdentity::identity));
         let profile_id = &job.value.profile_id;
+        for identity in &identities {
+            self.unlink(identity, profile_id).await?;
+        }
+
+        let mut writes = OrderedWrites::new(self);
         if !profile_id.is_empty()
             && let Some(found) = self.read(profile_id).await?
         {
-            self.delete_profile(&found.value).await?;
+            self.delete_profile(&found.value, &mut writes).await?;
         }
-        for erased in &job.value.identities {
-            self.unlink(&erased.identity()).await?;
+        // The pointers follow the profile, from which a job could otherwise write them again.
+        let hashes = BTreeSet::from_iter(identities.iter().map(hash_of));
+        for home in self.context.store.cells() {
+            for hash in &hashes {
+                if let Some(pointer) = self.context.store.get::<Pointer>(home, hash).await? {
+                    writes.to(home).await?.require_unchanged(&pointer).delete::<Pointer>(hash);
+                }
+            }
         }
 
-        let mut writes = Transaction::default();
-        writes.event(Event {
+        writes.to(cell).await?.event(Event {
             kind: "customer.erased".to_owned(),
             subject: job.value.id.clone(),
             principal: job.value.principal.clone(),
             data: Vec::new(),
         });
-        job.value.identities.clear();
-        self.save_job(cell, job, writes).await
+        self.drop_identities(cell, job, writes).await
+    }
+
+    /// Commits `writes`, and last of all the job without its identities.
+    async fn drop_identities(
+        &self,
+        cell: u32,
+        job: &mut Stored<ErasureJob>,
+        mut writes: OrderedWrites<'_>,
+    ) -> Result<(), Refusal> {
+        let value = ErasureJob { identities: Vec::new(), ..job.value.clone() };
+        writes.to(cell).await?.update(&*job, &value);
+        let revision = writes.commit().await?.ok_or_else(busy)?;
+        *job = Stored { value, revision };
+        Ok(())
     }
 
     /// Deletes a profile, after the records that are found only through it.
-    async fn delete_profile(&self, profile: &Profile) -> Result<(), Refusal> {
+    async fn delete_profile(
+        &self,
+        profile: &Profile,
+        writes: &mut OrderedWrites<'_>,
+    ) -> Result<(), Refusal> {
         for merged in &profile.merged {
-            self.erase_merged(&merged.id, &profile.id).await?;
+            self.erase_merged(&merged.id, &profile.id, writes).await?;
         }
-        self.bar_imports(profile).await?;
         self.apply_pending(&profile.id).await?;
-        let mut writes = Transaction::default();
+
         let cell = cell_of(&profile.id)?;
-        deletions::delete::<Profile>(&self.context, cell, &profile.id, &mut writes).await?;
-        writes.use_reserve();
-        self.commit(cell, writes).await
+        let writes = writes.to(cell).await?;
+        self.bar_imports(profile, writes).await?;
+        deletions::delete::<Profile>(&self.context, cell, &profile.id, writes).await
     }
 
     /// Keeps an import from bringing back a person who has another address at the source by then.
-    async fn bar_imports(&self, profile: &Profile) -> Result<(), Refusal> {
+    async fn bar_imports(
+        &self,
+        profile: &Profile,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
         for key in &profile.source_keys {
-            self.write_tombstone(cell_of(&profile.id)?, key, self.context.now_ms()).await?;
+            self.add_tombstone(cell_of(&profile.id)?, key, self.context.now_ms(), writes).await?;
         }
         Ok(())
     }
 
     /// Empties the record of a merged profile. For a repeat, its ID still resolves for a while.
-    async fn erase_merged(&self, id: &str, merged_into: &str) -> Result<(), Refusal> {
+    async fn erase_merged(
+        &self,
+        id: &str,
+        merged_into: &str,
+        writes: &mut OrderedWrites<'_>,
+    ) -> Result<(), Refusal> {
         let Some(merged) = self.read(id).await? else {
             return Ok(());
         };
-        self.bar_imports(&merged.value).await?;
         self.apply_pending(id).await?;
-        let mut writes = Transaction::default();
+
+        let cell = cell_of(id)?;
+        let writes = writes.to(cell).await?;
+        self.bar_imports(&merged.value, writes).await?;
         writes.put(&Profile {
             merged_into: merged_into.to_owned(),
             expires_wall_ms: self.context.now_ms() + 7 * DAY_MS,
             ..Profile::new(id.to_owned(), 0)
         });
-        let cell = cell_of(id)?;
-        deletions::list_as_deleted::<Profile>(&self.context, cell, id, &mut writes).await?;
-        writes.use_reserve();
-        self.commit(cell, writes).await
+        deletions::list_as_deleted::<Profile>(&self.context, cell, id, writes).await
     }
 
-    /// Deletes an identity's pointers. A profile can still have the identity if it was created during
-    /// the erasure, or comes from a backup. It is deleted if it was created for that identity.
-    async fn unlink(&self, identity: &Address) -> Result<(), Refusal> {
-        if let Some(found) = self.lookup(identity).await?.profile {
-            let mut profile = found.value.clone();
-            if profile.members.first().is_some_and(|first| first.is(identity)) {
-                self.delete_profile(&profile).await?;
-            } else {
-                profile.members.retain(|member| !member.is(identity));
-                let mut writes = Transaction::default();
-                writes.update(&found, &profile);
-                crate::integration::events::announce(Some(&found.value), &profile, &mut writes);
-                self.commit(cell_of(&profile.id)?, writes).await?;
+    /// Takes an identity from any profile other than `own_id`. One can have it if it was created during
+    /// the erasure, or comes from a backup.
+    async fn unlink(&self, identity: &Address, own_id: &str) -> Result<(), Refusal> {
+        let hash = hash_of(identity);
+        for (_, pointer) in self.context.get_in_account::<Pointer>(&identity.account, &hash).await?
+        {
+            if let Some(found) = self.resolve(&pointer.value.profile_id).await?
+                && found.value.id != own_id
+                && found.value.member(identity).is_some()
+            {
+                self.take_from(&found, identity).await?;
             }
         }
-        let cells = self.context.store.cells().into_iter();
-        try_join_all(cells.map(|cell| self.delete_pointer(cell, identity))).await.map(drop)
+        Ok(())
     }
 
-    async fn delete_pointer(&self, cell: u32, identity: &Address) -> Result<(), Refusal> {
-        let found = self.context.store.get::<Pointer>(cell, &hash_of(identity)).await?;
-        let Some(pointer) = found else {
-            return Ok(());
-        };
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
-        self.commit(cell, writes).await
+    /// Removes an identity from a profile, or deletes the profile if it was created for that identity.
+    async fn take_from(&self, found: &Stored<Profile>, identity: &Address) -> Result<(), Refusal> {
+        let mut profile = found.value.clone();
+        let mut writes = OrderedWrites::new(self);
+        if profile.members.first().is_some_and(|first| first.is(identity)) {
+            self.delete_profile(&profile, &mut writes).await?;
+        } else {
+            profile.members.retain(|member| !member.is(identity));
+            let writes = writes.to(cell_of(&profile.id)?).await?;
+            writes.update(found, &profile);
+            crate::integration::events::announce(Some(&found.value), &profile, writes);
+        }
+        writes.commit().await.map(drop)
     }
 }

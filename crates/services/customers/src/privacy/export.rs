@@ -67,7 +67,7 @@ fn set_apart(records: &mut Records, kinds: &[&str]) -> (Records, Vec<String>) {
 }
 
 impl Customers {
-    /// Asks all services at once. Their reads of one subject share a barrier for each cell.
+    /// Asks all services at once.
     async fn export_from_services(
         &self,
         subject: &DataSubject,
@@ -77,7 +77,7 @@ impl Customers {
         for service in &services {
             exports.push(service.export(subject));
         }
-        let found = self.context.store.read_after_barriers(try_join_all(exports)).await?;
+        let found = try_join_all(exports).await?;
         Ok(found.into_iter().flatten().collect())
     }
 

@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kit::recovery::erasures::Tombstone;
 use kit::{Address, AddressHolder, AddressUse, Stored, sees_everything};
-use ports::requests::errors::{field_invalid, no_routing_config};
+use ports::requests::errors::field_invalid;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
@@ -28,6 +28,8 @@ use crate::{AddressForm, Customers, RequestVisibility, contact_address, v1};
 pub(crate) const LISTED_TICKETS_MAX: usize = 20;
 /// The identities that a search finds by the address that they gave. Anyone can give any address.
 const SEARCHED_HOLDERS_MAX: usize = 50;
+/// Stands for an account in a cluster that has none. An address can be on its block list even so.
+const NO_ACCOUNT: &str = "no-account";
 /// The matches that are read or written at once.
 pub(crate) const CONCURRENT_MATCHES: usize = 16;
 
@@ -215,7 +217,7 @@ impl Customers {
         let mut candidates = self.identities_for(address).await;
         candidates.retain(|identity| !matches.covered.contains(identity));
         let probes = try_join_all(candidates.into_iter().map(|identity| self.probe(identity)));
-        let holders = self.context.store.read_after_barriers(self.holders(address));
+        let holders = self.holders(address);
         let former = self.former_identities_for(address)?;
         let former = try_join_all(former.into_iter().map(|identity| self.probe(identity)));
         let (probed, holders, former) = futures::try_join!(probes, holders, former)?;
@@ -264,11 +266,14 @@ impl Customers {
     /// Returns the account on which to erase an address that no account knows. On a mailbox, its
     /// tombstone also stops imports.
     fn default_account(&self) -> Result<String, Refusal> {
+        // Without the configuration, this node does not know the accounts yet.
+        self.context.routing_config()?;
+
         let channels = self.channels.get()?;
         let accounts = self.context.cluster.residencies().into_keys();
         let accounts = accounts.map(|account| account.as_str().to_owned());
         let is_mailbox = |account: &str| channels.info(account).is_some_and(|info| info.is_email);
-        accounts.min_by_key(|account| !is_mailbox(account)).ok_or_else(no_routing_config)
+        Ok(accounts.min_by_key(|account| !is_mailbox(account)).unwrap_or(NO_ACCOUNT.to_owned()))
     }
 
     /// Returns everything that an export or an erasure of `target` can reach.

@@ -19,6 +19,7 @@ use ports::requests::errors::internal;
 use proto_api::v1::{ListConversationsRequest, Refusal};
 
 use crate::history::ended_request;
+use crate::privacy::ordered_writes::OrderedWrites;
 use crate::privacy::require_complete;
 use crate::stored::{ErasureJob, Pointer};
 use crate::{AddressForm, Customers};
@@ -66,7 +67,10 @@ impl Job for RestoredEraser {
             if unknown.contains(&tombstone.id) {
                 // With the tombstone, later backups count as having this erasure.
                 let Tombstone { erased_wall_ms, id } = tombstone;
-                service.write_tombstone(first_cell, id, *erased_wall_ms).await?;
+                let mut writes = OrderedWrites::new(service);
+                let pending = writes.to(first_cell).await?;
+                service.add_tombstone(first_cell, id, *erased_wall_ms, pending).await?;
+                writes.commit().await?;
             }
         }
         let identities = lacking.len() + recent.len() - unknown.len();

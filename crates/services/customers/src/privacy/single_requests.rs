@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::model::{cell_of, hash_of};
 use crate::privacy::matches::LISTED_TICKETS_MAX;
+use crate::privacy::ordered_writes::OrderedWrites;
 use crate::{Customers, v1};
 
 /// A request that has an address.
@@ -107,25 +108,27 @@ impl Customers {
         for service in &services {
             exports.push(service.export_request(request));
         }
-        Ok(self.context.store.read_after_barriers(try_join_all(exports)).await?.concat())
+        Ok(try_join_all(exports).await?.concat())
     }
 
     /// Erases the request that an identity stands for. `cell` is that of its job.
     pub(crate) async fn erase_request(&self, cell: u32, stand_in: &Address) -> Result<(), Refusal> {
         // With this tombstone, a restore repeats the erasure.
         let now_ms = self.context.now_ms();
-        self.write_tombstone(cell, &hash_of(stand_in), now_ms).await?;
+        let mut writes = OrderedWrites::new(self);
+        self.add_tombstone(cell, &hash_of(stand_in), now_ms, writes.to(cell).await?).await?;
         let Some((request, owner)) = self.request_of(stand_in).await? else {
-            return Ok(());
+            return writes.commit().await.map(drop);
         };
 
-        for conversation in self.conversations_in(&request).await? {
-            if !has_ended(conversation.state()) {
-                self.end(&conversation).await?;
-            }
-            let (home, id) = SingleRequest::tombstone_of(&conversation)?;
-            self.write_tombstone(home, &id, now_ms).await?;
+        let mut conversations = self.conversations_in(&request).await?;
+        for conversation in &conversations {
+            let (home, id) = SingleRequest::tombstone_of(conversation)?;
+            self.add_tombstone(home, &id, now_ms, writes.to(home).await?).await?;
         }
+        writes.commit().await?;
+        conversations.retain(|conversation| !has_ended(conversation.state()));
+        self.end_all(&conversations).await?;
 
         self.forget_name(&request).await?;
 

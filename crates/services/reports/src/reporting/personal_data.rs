@@ -28,9 +28,17 @@ pub(crate) const TOPIC_ERASED: &str = "conversation.topic_erased";
 const ERASED_PER_COMMIT: usize = 500;
 /// How long an erasure waits for the worker before it starts over.
 const WORKER_WAIT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// For how long the worker handles events at once after an erasure has begun.
+const AWAITED_FOR: Duration = Duration::from_secs(3);
 
 impl Reporting {
+    /// Returns true if an erasure on this node may be waiting for the worker. Its job runs on the
+    /// leader of the customer's cell, as the worker does.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.last_erasure.lock().is_some_and(|begun| begun.elapsed() < AWAITED_FOR)
+    }
+
     /// Returns a cell's retained events about these conversations.
     async fn events_about(
         &self,
@@ -165,6 +173,8 @@ impl PersonalData for Reporting {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        *self.last_erasure.lock() = Some(Instant::now());
+
         let mut by_cell = BTreeMap::<u32, BTreeSet<String>>::new();
         for id in &subject.conversation_ids {
             if let Some((_, cell, _)) = Series::locate(id) {

@@ -310,11 +310,11 @@ impl Worker for Reporting {
     }
 
     fn may_wait(&self) -> bool {
-        true
+        !self.is_awaited()
     }
 
     fn gathering_time(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(750)
+        std::time::Duration::from_millis(if self.is_awaited() { 0 } else { 750 })
     }
 
     fn handle(

@@ -195,12 +195,8 @@ impl PersonalData for Service {
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
         let sessions = store.get_by_conversation::<Session>(&subject.conversation_ids).await?;
-        for (cell, session) in sessions {
-            let mut writes = Transaction::default();
-            writes.delete::<Session>(&session.conversation_id);
-            store.commit(cell, writes).await?;
-        }
-        self.erase_runs(&subject.identity, None).await
+        futures::try_join!(store.delete_all(sessions), self.erase_runs(&subject.identity, None))?;
+        Ok(())
     }
 
     async fn export_request(

@@ -1,8 +1,6 @@
 //! Exports and erases the reviews of a customer's conversations, whose feedback can quote them.
 
-use std::collections::BTreeSet;
-
-use kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest, Transaction};
+use kit::{DataSubject, Entity as _, PersonalData, Redaction, Scan, SingleRequest};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
@@ -53,21 +51,16 @@ impl PersonalData for Reviews {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let store = &self.context.store;
-        for cell in store.cells() {
-            let keyed = store.scan_values::<StoredReview>(cell, of_customer(subject)).await?;
-            let mut ids = BTreeSet::from_iter(keyed.iter().map(StoredReview::id));
-            // A sampled review has no customer key until it has an evaluation.
-            let located = subject.conversation_ids.iter().flat_map(|id| locate(id));
-            ids.extend(located.filter(|location| location.0 == cell).map(|location| location.1));
-            for batch in Vec::from_iter(ids).chunks(500) {
-                let mut writes = Transaction::default();
-                for id in batch {
-                    writes.delete::<StoredReview>(id);
-                }
-                store.commit(cell, writes).await?;
+        let mut reviews = store.scan_cells::<StoredReview>(of_customer(subject)).await?;
+
+        // A sampled review has no customer key until it has an evaluation.
+        for conversation_id in &subject.conversation_ids {
+            if let Ok((cell, id)) = locate(conversation_id) {
+                let found = store.get::<StoredReview>(cell, &id).await?;
+                reviews.extend(found.map(|found| (cell, found.value)));
             }
         }
-        Ok(())
+        store.delete_all(reviews).await
     }
 
     async fn redact(&self, subject: &DataSubject, redaction: &Redaction) -> Result<(), Refusal> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use customers::GivenAddress as _;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use kit::recovery::erasures::IdentitySearch;
 use kit::{
     Address, AddressHolder, DataSubject, Entity, Order, PersonalData, Redaction, Scan,
@@ -30,7 +30,7 @@ use crate::stored::{
 /// The number of envelopes or copied entries that one transaction erases.
 const ERASED_PER_COMMIT: u32 = 100;
 /// The tickets that an erasure deletes concurrently. Each takes a round trip between sites.
-const ERASED_AT_ONCE: u32 = 32;
+const ERASED_AT_ONCE: u32 = 128;
 
 pub(crate) fn tickets_of(identity: &Address) -> Scan {
     let prefix = Dimension::Customer(&customer_key(identity)).prefix();
@@ -110,6 +110,36 @@ impl Tickets {
         kit::integration::deletions::delete::<TicketRecord>(&self.context, cell, &id, &mut writes)
             .await?;
         store.commit(cell, writes).await.map(drop)
+    }
+
+    /// Deletes an identity's own records in a cell.
+    async fn erase_own(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let key = customer_key(&subject.identity);
+        let payouts = store.get::<Payouts>(cell, &key).await?;
+        let reply_address = store.get::<ReplyAddress>(cell, &key).await?;
+
+        futures::try_join!(
+            self.erase_envelopes(cell, subject),
+            self.erase_tickets(cell, subject),
+            store.delete_all(Vec::from_iter(payouts.map(|found| (cell, found.value)))),
+            store.delete_all(Vec::from_iter(reply_address.map(|found| (cell, found.value)))),
+        )?;
+        Ok(())
+    }
+
+    /// Removes an identity from the drafts and the other customers' tickets in a cell.
+    async fn erase_in_others(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
+        self.erase_copies(cell, subject).await?;
+        self.erase_drafts(cell, &owner_key(&subject.identity)).await?;
+        self.erase_drafts(cell, &recipient_key(&subject.identity.customer)).await?;
+
+        let mails = self.participant_mails(cell, subject).await?;
+        self.forget_address(cell, &subject.identity, &mails).await?;
+        for mail in &mails {
+            self.erase_mail(cell, mail).await?;
+        }
+        Ok(())
     }
 
     /// Deletes an identity's tickets in a cell. One that has changed meanwhile is found again.
@@ -360,35 +390,13 @@ impl PersonalData for Tickets {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        let key = customer_key(&subject.identity);
-        for cell in store.cells() {
-            self.erase_envelopes(cell, subject).await?;
-            self.erase_tickets(cell, subject).await?;
-            let mut writes = Transaction::default();
-            if store.get::<Payouts>(cell, &key).await?.is_some() {
-                writes.delete::<Payouts>(&key);
-            }
-            if store.get::<ReplyAddress>(cell, &key).await?.is_some() {
-                writes.delete::<ReplyAddress>(&key);
-            }
-            if !writes.is_empty() {
-                store.commit(cell, writes).await?;
-            }
-        }
-        self.erase_blocks(&subject.identity).await?;
+        let cells = self.context.store.cells();
+        let own = Vec::from_iter(cells.iter().map(|cell| self.erase_own(*cell, subject)));
+        futures::try_join!(try_join_all(own), self.erase_blocks(&subject.identity))?;
+
         // This comes last, because a merged ticket that exists can still be copied.
-        for cell in store.cells() {
-            self.erase_copies(cell, subject).await?;
-            self.erase_drafts(cell, &owner_key(&subject.identity)).await?;
-            self.erase_drafts(cell, &recipient_key(&subject.identity.customer)).await?;
-            let mails = self.participant_mails(cell, subject).await?;
-            self.forget_address(cell, &subject.identity, &mails).await?;
-            for mail in &mails {
-                self.erase_mail(cell, mail).await?;
-            }
-        }
-        Ok(())
+        let traces = Vec::from_iter(cells.iter().map(|cell| self.erase_in_others(*cell, subject)));
+        try_join_all(traces).await.map(drop)
     }
 
     async fn find_request(&self, ticket_id: &str) -> Result<Option<SingleRequest>, Refusal> {

@@ -181,19 +181,16 @@ impl Tickets {
             store.commit(cell, writes).await?.ok_or_else(contended)?;
         }
 
-        for (cell, found) in customers::with_address::<TicketRecord>(&self.context, address).await?
-        {
-            let mut record = TicketRecord { has_erased_address: true, ..found.value.clone() };
+        let without_address = |found: &TicketRecord| {
+            let mut record = TicketRecord { has_erased_address: true, ..found.clone() };
             record.doubtful_address.clear();
             let ticket = record.ticket.get_or_insert_default();
             ticket.reach_at(&CustomerEmail::default());
             // A ticket that has left the widget still has the address.
             ticket.reply_email.clear();
             ticket.redactions += 1;
-            let mut writes = Transaction::default();
-            writes.update(&found, &record).use_reserve();
-            store.commit(cell, writes).await?.ok_or_else(contended)?;
-        }
-        Ok(())
+            record
+        };
+        customers::forget_in_each(&self.context, address, without_address).await
     }
 }
