@@ -42,7 +42,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mutants::mutant;
 use parking_lot::{Mutex, RwLock};
 use platform::{ConnPurpose, Env, Opaque};
 use ports::requests::errors;
@@ -467,10 +466,7 @@ impl LeaderClient for Forwarder {
         let mut retry = RetryState::until(deadline);
         loop {
             self.shared.routes.check_not_abandoned(call.group)?;
-            let mut route = self.shared.routes.find(call.group);
-            if mutant_answers_locally(&call) {
-                route = self.local_handler(call.group).map_or(route, |_| Route::Local);
-            }
+            let route = self.shared.routes.find(call.group);
             match self.try_call(route, &call, deadline).await {
                 Err(refusal) if self.is_unknown_cell(call.group, &refusal, &retry) => {
                     return Err(errors::no_such_cell(call.group));
@@ -538,13 +534,6 @@ pub fn call_timeout(call: &ForwardCall) -> Duration {
         0 => CALL_DEADLINE_MAX,
         requested => Duration::from_millis(requested).min(CALL_DEADLINE_MAX),
     }
-}
-
-/// Returns true if a mutant (a deliberate bug enabled to test the simulation) makes the local
-/// replica answer the call, even when it is not the leader.
-fn mutant_answers_locally(call: &ForwardCall) -> bool {
-    let is_list = call.is::<proto_api::v1::ListConversationsRequest>();
-    (mutant!(ListAtFollower) && is_list) || (mutant!(ReadAtFollower) && call.read_only)
 }
 
 /// Returns true if the call was definitely not executed, so that it can be retried on another node.

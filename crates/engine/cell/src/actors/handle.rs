@@ -525,7 +525,7 @@ impl CellHandle {
         &self,
         read: impl FnOnce(&Cell) -> T + Send,
     ) -> Result<T, CellActionError> {
-        if !self.reads_replica && !mutant!(ReadAtFollower) {
+        if !self.reads_replica {
             self.serving_term()?;
             self.core.group.linearize().await?;
             if self.term.is_some() {

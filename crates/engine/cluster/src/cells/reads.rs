@@ -28,7 +28,8 @@ use ports::{
 };
 use proto_api::rpc::{Rpc as _, decode_response};
 use proto_api::v1::{
-    AgentServiceSendIndicatorRequest, ErrorReason, HeartbeatRequest, Refusal, SendIndicatorRequest,
+    AgentServiceSendIndicatorRequest, ErrorReason, HeartbeatRequest, ListConversationsRequest,
+    Refusal, SendIndicatorRequest,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use proto_internal::store::v1::CommitTxnRequest;
@@ -385,7 +386,9 @@ impl ScopedClient {
         } else {
             !UNLOGGED_METHODS.contains(&&*call.method)
         };
-        if needs_no_leader && self.readable(call.group).await?.is_some() {
+        if needs_no_leader
+            && (mutant_reads_stale(&call) || self.readable(call.group).await?.is_some())
+        {
             match self.leaders.call(ForwardCall { is_replica_read: true, ..call.clone() }).await {
                 Err(refused) if refused.reason() == ErrorReason::NotLeader => {}
                 result => return result,
@@ -472,6 +475,11 @@ impl ScopedClient {
         }
         result
     }
+}
+
+/// Returns true if a mutant makes the local replica answer a read without a barrier.
+fn mutant_reads_stale(call: &ForwardCall) -> bool {
+    mutant!(ReadAtFollower) || (mutant!(ListAtFollower) && call.is::<ListConversationsRequest>())
 }
 
 /// Returns false if the result of a write shows that it has changed nothing.

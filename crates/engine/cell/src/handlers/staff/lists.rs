@@ -10,7 +10,6 @@ use std::sync::Arc;
 use acd::State;
 use acd::command::refusal::Refusal as Domain;
 use acd::conversation::{Conversation, Phase};
-use mutants::mutant;
 use ports::requests::access::staff_scope::StaffScope;
 use ports::requests::errors::field_invalid;
 use ports::requests::methods::{Handlers, Target};
@@ -216,11 +215,7 @@ impl LeaderHandler {
             criteria.scan(&state, &mut scan);
             Ok(())
         };
-        if mutant!(ListAtFollower) {
-            self.read_local(begin)?;
-        } else {
-            self.read_linearizable(begin).await??;
-        }
+        self.read_linearizable(begin).await??;
         let view = self.handle.view();
         while !scan.finished {
             // A cell can hold a million conversations. Yield between batches so that a listing does
