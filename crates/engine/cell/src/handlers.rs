@@ -36,7 +36,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
-use ports::requests::errors::{internal, not_leader, outcome_unknown, reason_text, stream_protocol};
+use ports::requests::errors::{
+    internal, not_leader, outcome_unknown, reason_text, stream_protocol,
+};
 use ports::requests::limits;
 use ports::requests::methods::Handlers;
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream, Scope};
