@@ -327,6 +327,7 @@ impl Fixture {
         let numbers = 100_000..100_000 + count;
         self.node.put(1, numbers.map(|number| ticket(number, "", |_| {}))).await;
         // The last of them indexes addresses, after a minute.
+        // tidy: allow(sleep) every caller runs on paused time
         tokio::time::sleep(std::time::Duration::from_secs(70)).await;
     }
 

@@ -1,7 +1,7 @@
 //! Marks tickets as spam, blocks their senders, and undoes both.
 //!
-//! A ticket and its entry of the block list are in different groups, and commit at the same time. Each
-//! has its own receipt and its own audit entry, so a retry repeats only what is missing.
+//! A ticket and its entry of the block list are in different groups. Each has its own receipt and its
+//! own audit entry, so a retry repeats only what is missing.
 //!
 //! Invariant: only a person, or a message in a new conversation, opens a ticket that is spam.
 
@@ -264,7 +264,13 @@ impl Tickets {
         let request_id = policy::hash(&[&request.request_id, id]);
         let marking = self.context.store.write(call, cell, &request_id, rule);
         let blocking = block.iter().map(|block| self.block_sender(cell, block, request, call));
-        with_entries(marking, blocking.collect()).await?;
+        let (marked, blocked) = join(marking, join_all(blocking)).await;
+        marked?;
+
+        // The ticket has changed, which any other refusal would deny.
+        if blocked.iter().any(Result::is_err) {
+            return Err(outcome_unknown());
+        }
         Ok(block.is_some())
     }
 
@@ -299,18 +305,20 @@ impl Tickets {
         let caller = principal(call)?;
         let store = &self.context.store;
         let (cell, found) = self.visible(id, caller).await?;
+
+        // The entries go first, because a retry lifts them only while the ticket is spam.
         let mut is_still_blocked = false;
-        let mut lifted = Vec::new();
         for block_id in found.value.ticket().block_ids() {
             let Some(entry) = store.get_or_local::<BlockRecord>(&block_id).await? else {
                 continue;
             };
             if found.value.ticket().spam && is_lifted_with(&entry.value, id, caller) {
-                lifted.push(block_id);
+                self.unblock_sender(cell, &block_id, request, call).await?;
             } else {
                 is_still_blocked |= !entry.value.block().has_expired(self.context.now_ms());
             }
         }
+
         let rule = || async {
             let (_, found) = self.read(id).await?;
             // The entry's sweep may have been faster, and an edit would conflict with its effects.
@@ -325,22 +333,9 @@ impl Tickets {
             Ok((writes, ()))
         };
         let request_id = policy::hash(&[&request.request_id, id]);
-        let restoring = store.write(call, cell, &request_id, rule);
-        let lifting = lifted.iter().map(|id| self.unblock_sender(cell, id, request, call));
-        with_entries(restoring, lifting.collect()).await?;
+        store.write(call, cell, &request_id, rule).await?;
         Ok(is_still_blocked)
     }
-}
-
-/// Awaits the change of a ticket and those of its entries at the same time.
-async fn with_entries(
-    ticket: impl Future<Output = Result<(), Refusal>>,
-    entries: Vec<impl Future<Output = Result<(), Refusal>>>,
-) -> Result<(), Refusal> {
-    let (ticket, entries) = join(ticket, join_all(entries)).await;
-    ticket?;
-    // The ticket has changed, which any other refusal would deny.
-    if entries.iter().any(Result::is_err) { Err(outcome_unknown()) } else { Ok(()) }
 }
 
 /// Returns a request's ticket IDs in the canonical form.

@@ -151,6 +151,23 @@ async fn spam_whose_block_has_failed_has_an_unknown_outcome_and_a_retry_adds_the
 }
 
 #[tokio::test(start_paused = true)]
+async fn retry_of_a_restore_lifts_the_block_that_its_first_attempt_could_not() {
+    let fixture = Fixture::start();
+    let eve = visitor_at(&fixture, "192.0.2.1");
+    let (_, id) = chat(&fixture, &eve).await;
+    fixture.call(GRACE, mark(&id, SpamBlock::Sender)).await.unwrap();
+    let request = RestoreFromSpamRequest { request_id: "once".to_owned(), ..restore(&id) };
+
+    fixture.memory.groups[0].set_quorum(false);
+    assert_eq!(fixture.call(GRACE, request.clone()).await.unwrap().failures.len(), 1);
+
+    fixture.memory.groups[0].set_quorum(true);
+    let outcome = fixture.call(GRACE, request).await.unwrap();
+    assert_eq!((outcome.restored, outcome.still_blocked), (1, 0));
+    assert!(is_admitted(&fixture, &eve));
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_supervisor_blocks_a_signed_in_customer_or_lifts_that_block() {
     let fixture = Fixture::start();
     let (_, id) = chat(&fixture, "ann").await;
