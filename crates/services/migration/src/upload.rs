@@ -140,6 +140,10 @@ async fn receive(
     request: &SendImportFileRequest,
 ) -> Result<SendImportFileResponse, Refusal> {
     let locked = timeout(WAIT, service.uploads.get(&request.import_id).lock_owned()).await;
+    // The task that held the lock may have committed since this call's barrier.
+    if let Some(scope) = Scope::current() {
+        scope.forget_barrier();
+    }
     let job = service.job(&request.import_id).await?;
     let Ok(mut upload) = locked else {
         return Ok(respond(&job.value, request.offset));
