@@ -28,8 +28,8 @@ use ports::{
 };
 use proto_api::rpc::{Rpc as _, decode_response};
 use proto_api::v1::{
-    AgentServiceSendIndicatorRequest, ErrorReason, HeartbeatRequest, ListConversationsRequest,
-    Refusal, SendIndicatorRequest,
+    AgentServiceSendIndicatorRequest, ErrorReason, GetLayoutRequest, GetUpgradeRequest,
+    HeartbeatRequest, ListConversationsRequest, Refusal, SendIndicatorRequest,
 };
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use proto_internal::store::v1::CommitTxnRequest;
@@ -53,6 +53,9 @@ const RECOVERY_PAUSE: Duration = Duration::from_millis(100);
 /// The engine's calls that change only the leader's memory.
 const UNLOGGED_METHODS: [&str; 3] =
     [HeartbeatRequest::PATH, AgentServiceSendIndicatorRequest::PATH, SendIndicatorRequest::PATH];
+/// The reads of the control group whose answer can change without a transaction. A barrier at the
+/// leader reports only the revision of the records, so a replica could not show them as current.
+const TOPOLOGY_METHODS: [&str; 2] = [GetLayoutRequest::PATH, GetUpgradeRequest::PATH];
 /// The cause of the calls that have no scope.
 const UNSCOPED: &str = "other";
 
@@ -383,6 +386,8 @@ impl ScopedClient {
         let needs_no_leader = if call.is_for_service() {
             // A service's read may turn out to write, which takes fewer round trips at the leader.
             Scope::current().is_some_and(|scope| scope.mode() != ReadMode::Barrier)
+        } else if TOPOLOGY_METHODS.contains(&&*call.method) {
+            Scope::current().is_some_and(|scope| scope.session().is_some())
         } else {
             !UNLOGGED_METHODS.contains(&&*call.method)
         };
