@@ -26,7 +26,7 @@ use crate::handlers::LeaderHandler;
 use crate::requests::action_error;
 
 /// The longest time for which a transaction waits for another.
-const WAIT_MAX: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The number of waiting transactions at which they commit at once. A kind of timer runs 64 at a
 /// time, so a backlog of them never waits.
 const WAITING_MAX: usize = 32;
