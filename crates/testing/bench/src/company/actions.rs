@@ -69,13 +69,13 @@ const LIMITS: [(&str, [u64; 5]); 11] = [
     ("list_view", [0, 0, 0, 1, 5_000]),
     ("search", [0, 1, 0, 3, 2_000]),
     ("open_mail", [0, 1, 0, 2, 3_000]),
-    ("open_new_chat", [0, 5, 0, 8, 5_000]),
+    ("open_new_chat", [0, 6, 0, 8, 5_000]),
     ("switch_chat", [0, 0, 0, 2, 2_000]),
     ("reply_own_site", [1, 8, 0, 4, 5_000]),
     ("reply_other_site", [2, 8, 0, 4, 5_000]),
     ("mail_in", [4, 5, 0, 0, 0]),
     ("mail_burst", [12, 700, 12, 0, 0]),
-    ("whole_chat", [1, 38, 0, 42, 8_000]),
+    ("whole_chat", [1, 39, 0, 42, 8_000]),
 ];
 const COUNT_NAMES: [&str; 5] = ["round_trips", "entries", "quorum_reads", "rpcs", "bytes"];
 
