@@ -32,7 +32,7 @@ pub trait RecordStore: Send + Sync + 'static {
     ) -> Result<QueryResult, Refusal>;
 
     /// Commits a transaction through the group's leader. With `may_wait`, a cell's leader holds it for
-    /// up to two seconds, so that it can share a log entry with another.
+    /// up to a second, so that it can share a log entry with another.
     ///
     /// # Errors
     /// Returns `OUTCOME_UNKNOWN` if the transaction may have committed. After any other refusal, it

@@ -265,7 +265,7 @@ impl Transaction {
         self.use_headroom(Headroom::Reserve)
     }
 
-    /// Lets the commit wait for up to two seconds, so that it can share another one's log entry.
+    /// Lets the commit wait for up to a second, so that it can share another transaction's log entry.
     /// This is for bookkeeping that no person waits for.
     pub fn may_wait(&mut self) -> &mut Self {
         self.may_wait = true;
