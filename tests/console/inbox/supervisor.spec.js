@@ -259,8 +259,7 @@ test("the Live view has what has no ticket, and a customer's history has one row
   await Promise.all(Array.from({ length: 51 }, (_, at) => open({ customer: `customer-${at}` })));
 
   await page.setViewportSize({ width: 1366, height: 657 });
-  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${queue}`);
-  await expect(page).toHaveURL(`${cluster.url}/inbox/live?queue=${queue}`);
+  await signIn(page, cluster.url, team.supervisor, `/inbox/live?queue=${queue}`);
   const rows = page.getByRole("region", { name: "Live" }).getByRole("link");
   await expect(rows).toHaveCount(50);
   await button(page, "Show more").click();

@@ -182,14 +182,9 @@ test("a person's form keeps another admin's change, and says what a refusal left
   await expect(row.getByRole("cell", { name: "Agent", exact: true })).toBeVisible();
 });
 
-test("a bookmark finds its merged page, and a link asks before it discards changes", async ({
-  page,
-  cluster,
-  team,
-}) => {
+test("a link asks before it discards changes", async ({ page, cluster, team }) => {
   const settings = `${cluster.url}/settings`;
-  await signIn(page, settings, "admin", `/callbacks/${team.account}`);
-  await expect(page).toHaveURL(`${settings}/channels/${team.account}/callback`);
+  await signIn(page, settings, "admin", `/channels/${team.account}/callback`);
   const tab = (name) => page.getByRole("navigation", { name: team.accountName }).getByRole("link", { name });
   const question = page.getByRole("dialog", { name: "Discard your changes?" });
   await page.getByRole("checkbox").check();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { groupsOf, movedPath } from "../../../crates/apps/console/ui/app/navigation.js";
+import { groupsOf } from "../../../crates/apps/console/ui/app/navigation.js";
 import { isDate, matching, period, ticketQuery, toQuery } from "../../../crates/apps/console/ui/search/query.js";
 
 test("a group has only the screens that the user may open", () => {
@@ -15,14 +15,6 @@ test("a group has only the screens that the user may open", () => {
       ["insights", ["quality", "incidents"]],
     ],
   );
-});
-
-test("a bookmark of the desk or of a ticket leads to the inbox", () => {
-  assert.equal(movedPath(["desk"]), "/inbox");
-  assert.equal(movedPath(["tickets", "T1-7"]), "/inbox/all/T1-7");
-  assert.equal(movedPath(["conversations", "c1-7"]), "/inbox/all/c1-7");
-  assert.equal(movedPath(["conversations"]), "/inbox/live");
-  assert.equal(movedPath(["team", "all"]), undefined);
 });
 
 test("labels match regardless of case, accents and word order, and a matching start comes first", () => {

@@ -13,17 +13,13 @@ use tower::ServiceExt as _;
 use crate::Console;
 use crate::files::{not_found, relayed_asset};
 
-/// The screens of the staff console. The page itself interprets the rest of the path, and leads
-/// from `desk`, `tickets` and `conversations` to the inbox.
-const SCREENS: [&str; 22] = [
+/// The screens of the staff console. The page itself interprets the rest of the path.
+const SCREENS: [&str; 19] = [
     "sign-in",
     "setup",
     "welcome",
     "inbox",
-    "desk",
-    "tickets",
     "team",
-    "conversations",
     "customers",
     "knowledge",
     "surveys",
@@ -127,7 +123,7 @@ fn service_worker(console: &Console, request: &Request) -> Response {
 
 fn staff_page(console: &Console, request: &Request) -> Response {
     let screen = match request.uri().path().split('/').nth(1).unwrap_or_default() {
-        "sign-in" | "desk" | "tickets" => "inbox",
+        "sign-in" => "inbox",
         screen => screen,
     };
     let later = ["components/text/rich-text.js", &format!("{screen}/index.js")];

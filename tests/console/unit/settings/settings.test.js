@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { movedPath } from "../../../../crates/apps/console/ui/app/navigation.js";
 import { reachOf } from "../../../../crates/apps/console/ui/cluster/reach.js";
 import { rank } from "../../../../crates/apps/console/ui/settings/search/rank.js";
 
@@ -61,19 +60,6 @@ test("every link to the settings names a page that exists", () => {
     return !page || (part && page.parts && !page.parts.includes(part));
   });
   assert.deepEqual(broken, []);
-});
-
-test("the address of a former page leads to a page that exists, and no other address moves", () => {
-  const former = `agents skills languages hotlines callbacks blocks attachments surveys intake desk agent-access ticket-fields
-    ticket-limits macros bots procedures models keys webhooks crm data-export regions history editor`;
-  for (const name of former.split(/\s+/)) {
-    const [, , page, part] = movedPath(["settings", name]).split("?")[0].split("/");
-    const { parts } = pages.find((other) => other.name === page);
-    assert.ok(!parts || parts.includes(part), name);
-  }
-  assert.equal(movedPath(["settings", "bots", "a b"]), "/settings/channels/a%20b/bot");
-  assert.equal(movedPath(["settings", "history", "7"]), "/settings/configuration/7");
-  for (const { name } of [...pages, { name: "constructor" }]) assert.equal(movedPath(["settings", name]), undefined);
 });
 
 test("the documents name only settings pages that exist", () => {

@@ -7,9 +7,8 @@ import { startTranslation } from "../lib/i18n.js";
 import { html, render } from "../lib/preact.js";
 import { isAccountLink } from "./account-links.js";
 import { startChanges } from "./changes.js";
-import { movedPath } from "./navigation.js";
 import { preferredLanguages } from "./preferences.js";
-import { navigate, route } from "./router.js";
+import { route } from "./router.js";
 import { SCREENS } from "./screens.js";
 import { hasRole, principal, restoreSession, signingOut } from "./session.js";
 import { Shell } from "./shell.js";
@@ -20,8 +19,6 @@ function App() {
   return principal.value ? html`<${Shell} />` : html`<${SignInPage} />`;
 }
 
-const moved = movedPath(route.value.segments);
-if (moved) navigate(moved + location.search, { replace: true });
 keepRequestIds();
 connection.heartbeatMethod = "AgentService/Heartbeat";
 if (!isSignInLink() && !isAccountLink()) restoreSession();
