@@ -23,7 +23,7 @@ import { toast, toastError } from "./toast.js";
 export const EXPORT_ROWS_MAX = 100_000;
 
 /** Refuses a list that is too long, because part of one would pass for all of it. @param {number} count @throws {ApiError} */
-export function checkExportable(count) {
+function checkExportable(count) {
   if (count > EXPORT_ROWS_MAX) throw new ApiError({ message: t("exportTooLong", { limit: number(EXPORT_ROWS_MAX) }) });
 }
 

@@ -23,7 +23,7 @@ export const toneOf = (score) => (score >= 4 ? "ok" : score === 3 ? "warn" : sco
  * The comment, the detailed scores and the follow-up of a survey.
  * @param {{survey: {answers?: Partial<surveys.SurveyAnswers>, language: string, followUpTicketId?: string}}} props
  */
-export function AnswerDetails({ survey: { answers, language, followUpTicketId } }) {
+function AnswerDetails({ survey: { answers, language, followUpTicketId } }) {
   const details = QUESTIONS.slice(1).filter((name) => answers?.[name]);
   return html`${answers?.comment && html`<div class="soft"><${FoldedText} text=${answers.comment} lang=${language} characters=${200} lines=${4} /></div>`}
     ${

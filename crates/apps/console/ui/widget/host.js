@@ -19,7 +19,7 @@ const query = new URLSearchParams(location.search);
 export const account = document.getElementById("customer")?.dataset.account ?? query.get("account") ?? "";
 /** True inside the loader's frame. Otherwise the panel fills the window, and there is no launcher. */
 export const isEmbedded = parent !== window && query.has("origin");
-export const hostOrigin = (isEmbedded && query.get("origin")) || location.origin;
+const hostOrigin = (isEmbedded && query.get("origin")) || location.origin;
 const PREFIX = `widget.${account}.`;
 const OPEN_KEY = `${PREFIX}open`;
 const COPY_KEY = `antiphon.widget.@${account}`;

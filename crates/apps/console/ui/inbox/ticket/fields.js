@@ -46,7 +46,7 @@ export function splitList(text) {
 }
 
 /** A text field for a list of short values. @param {string} path @param {string} title @param {string[]} [stored] */
-export function listField(path, title, stored = []) {
+function listField(path, title, stored = []) {
   const write = (/** @type {unknown} */ text) => [{ path: path.split("."), value: splitList(text) }];
   return field(path, title, { hint: t("commas"), read: () => stored.join(", "), write });
 }
