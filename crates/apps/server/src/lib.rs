@@ -41,8 +41,7 @@ pub use cluster::node_admin::ProcessHandles;
 pub use cluster::spool::SpoolStore;
 pub use cluster::verify::{
     DataDirectory, DirectoryReport, JournalGroupSummary, JournalReport, JournalViolation,
-    ReplayResult, ReplayStats, RuleViolation, Verifier, VerifyError, VerifyReport,
-    verify_directory,
+    ReplayStats, RuleViolation, Verifier, VerifyError, VerifyReport, verify_directory,
 };
 pub use host::memory_shortage;
 pub use introspect::{NodeInspector, ReplicaObservation};

@@ -8,7 +8,7 @@ use encoding_rs::Encoding;
 use crate::Problem;
 
 /// How many bytes the detector reads, from the first one that is not ASCII.
-pub const SAMPLE_BYTES: usize = 64 * 1024;
+const SAMPLE_BYTES: usize = 64 * 1024;
 
 /// Returns the encoding of a file, or of a sample that starts at its first byte that is not ASCII.
 pub fn encoding_of(bytes: &[u8]) -> &'static Encoding {

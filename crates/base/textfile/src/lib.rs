@@ -16,7 +16,7 @@ mod table_test;
 use std::fmt;
 
 pub use dates::{Dates, Moment, iso_date, time_of_day};
-pub use encoding::{SAMPLE_BYTES, decode, encoding_of, without_mark};
+pub use encoding::{decode, encoding_of, without_mark};
 pub use numbers::Numbers;
 pub use table::{Column, Meaning, Row, Table, full_name, lines, meaning_by_name, name_key};
 

@@ -4,7 +4,7 @@ use kit::require;
 use ports::requests::normalize;
 use proto_api::v1::Refusal;
 
-pub use customers::email_address::{is_address, is_own, leads_to};
+pub use customers::email_address::{is_address, is_own};
 
 /// What mail programs put before the subject of an answer or a forward, in lowercase.
 const SUBJECT_PREFIXES: [&str; 12] =

@@ -1,7 +1,7 @@
 //! An agent's view of one assigned conversation.
 
 use client::api::transcript_item::Content;
-use client::api::{self, ConversationState, author};
+use client::api::{self, author};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -54,11 +54,6 @@ impl Assignment {
     /// Returns the owner epoch, the fencing token that the agent's actions must carry.
     pub fn epoch(&self) -> u64 {
         self.state().summary.owner_epoch
-    }
-
-    /// Returns true if the agent can reply.
-    pub fn is_active(&self) -> bool {
-        !self.has_ended() && self.state().summary.state() == ConversationState::Active
     }
 
     /// Waits until `is_reached` returns true. Returns false if the assignment has ended.
