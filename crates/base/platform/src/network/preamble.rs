@@ -29,7 +29,7 @@ pub const PREAMBLE_BYTES: usize = 16;
 const MAGIC: &[u8; 8] = b"antiphon";
 /// The version of the preamble format.
 const VERSION: u32 = 1;
-/// The start of the HTTP/2 preface, which an older node sends instead of a preamble.
+/// The start of the HTTP/2 preface, which a client sends if it uses the peer port.
 const HTTP2: &[u8; 8] = b"PRI * HT";
 
 /// The interval between overlapping connection attempts to an IP address.
@@ -60,9 +60,7 @@ pub enum PreambleError {
     #[error("the connection ended before its preamble was received: {0}")]
     Ended(#[from] io::Error),
     /// The remote side started HTTP/2 without a preamble.
-    #[error(
-        "the connection has no preamble; it is from an older node, or from a client using the peer port"
-    )]
+    #[error("the connection has no preamble; it is from a client using the peer port")]
     Missing,
     /// The remote side uses an unrelated protocol.
     #[error("the connection is not from an Antiphon node")]
