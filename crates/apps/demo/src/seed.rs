@@ -1,5 +1,5 @@
 //! The demo's sample data: the widget, canned replies, suggested tags and team chat messages.
-//! The other `seed_` modules have the rest.
+//! The modules in `seed/` have the rest.
 //!
 //! The data is written only while the demo's widget has no stored settings, so a restart with
 //! `--data` neither repeats it nor undoes changes to it.

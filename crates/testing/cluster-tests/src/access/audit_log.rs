@@ -35,9 +35,9 @@ const CHECKED_ELSEWHERE: [&str; 7] = [
     "UsePasswordLink",
     // `tests/interop/oidc/sso.js`
     "FinishSso",
-    // `assist_stories`
+    // `self_service_stories::assist`
     "ListTranslations",
-    // `procedures::service_test` in `bots`
+    // `bots::procedures::service_test` in `self-service`
     "RunProcedure",
 ];
 

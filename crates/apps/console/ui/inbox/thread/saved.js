@@ -1,6 +1,6 @@
 // What the inbox remembers about each ticket and conversation, such as drafts. It survives a reload, and the user's
 // tabs share it. A conversation's drafts move to its ticket once that is known, so they outlast the conversation.
-// `composer/sync.js` copies the drafts to the cluster.
+// `composer/draft/sync.js` copies the drafts to the cluster.
 //
 // Each field has its own storage key, so that a tab that marks messages as read cannot overwrite another tab's draft.
 
