@@ -26,13 +26,38 @@ use types::ids::MachineVersion;
 use types::routing_config::{Residency, RoutingConfig};
 use types::version::NEWEST_VERSION;
 
-use crate::{ApiClient, ClusterView, ServiceContext, StaffDirectory, StaffUser, Store, Vault};
+use crate::{
+    ApiClient, ClusterView, Registry, ServiceContext, StaffDirectory, StaffUser, Store, Vault,
+};
 
 #[cfg(any(test, debug_assertions))]
 pub use hooks::{
-    MemoryAuditLog, WithoutAccount, as_neighbor, fill, leave_room_for_staff_only,
-    put_with_former_period, second_node, set_retention,
+    MemoryAuditLog, WithoutAccount, fill, leave_room_for_staff_only, put_with_former_period,
+    second_node, set_retention,
 };
+
+/// Registers a service that the service under test depends on, and returns what `register` returns.
+///
+/// The neighbor serves its RPCs and its handle, but does nothing by itself: it has no routes, workers,
+/// jobs or background tasks. It also stays out of the node's extensions and problems.
+pub fn as_neighbor<T>(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    register: impl FnOnce(&ServiceContext, &mut Registry) -> T,
+) -> T {
+    let context = ServiceContext {
+        extensions: crate::Extensions::default(),
+        problems: ports::Problems::default(),
+        stop: tokio_util::sync::CancellationToken::new(),
+        ..context.clone()
+    };
+    context.stop.cancel();
+
+    let mut own = Registry::default();
+    let neighbor = register(&context, &mut own);
+    registry.methods.extend(&own.methods);
+    neighbor
+}
 
 /// The record store of one group, without replication.
 pub struct MemoryGroup {

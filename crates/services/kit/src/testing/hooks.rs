@@ -13,7 +13,7 @@ use types::ids::{AccountId, MachineVersion};
 use types::routing_config::{Residency, RoutingConfig};
 
 use super::{MemoryCluster, MemoryGroup, MemoryStore};
-use crate::{ClusterView, Registry, ServiceContext, Store, Transaction};
+use crate::{ClusterView, ServiceContext, Store, Transaction};
 
 impl MemoryGroup {
     /// Takes the quorum away or restores it. Without one, only local reads work.
@@ -160,29 +160,6 @@ pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceConte
         stop: tokio_util::sync::CancellationToken::new(),
         ..first.clone()
     }
-}
-
-/// Registers a service that the service under test depends on, and returns what `register` returns.
-///
-/// The neighbor serves its RPCs and its handle, but does nothing by itself: it has no routes, workers,
-/// jobs or background tasks. It also stays out of the node's extensions and problems.
-pub fn as_neighbor<T>(
-    context: &ServiceContext,
-    registry: &mut Registry,
-    register: impl FnOnce(&ServiceContext, &mut Registry) -> T,
-) -> T {
-    let context = ServiceContext {
-        extensions: crate::Extensions::default(),
-        problems: ports::Problems::default(),
-        stop: tokio_util::sync::CancellationToken::new(),
-        ..context.clone()
-    };
-    context.stop.cancel();
-
-    let mut own = Registry::default();
-    let neighbor = register(&context, &mut own);
-    registry.methods.extend(&own.methods);
-    neighbor
 }
 
 /// A record that only takes space.
