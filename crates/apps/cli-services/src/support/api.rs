@@ -82,7 +82,7 @@ impl ApiArgs {
                 Some(method) if self.help => out!("{}", describe(&method)),
                 Some(method) => return self.call(&method, confirm).await,
                 None if self.help => {
-                    Self::augment_args(Command::new("antiphon api")).print_long_help()?
+                    out!("{}", Self::augment_args(Command::new("antiphon api")).render_long_help())
                 }
                 None => list_methods()?,
             }

@@ -172,7 +172,8 @@ async fn get(args: &GetArgs) -> Result<(), CliError> {
 
 async fn set(args: &SetArgs, confirm: ConfirmDeletion) -> Result<(), CliError> {
     let Some(name) = &args.name else {
-        return Ok(SetArgs::augment_args(Command::new("antiphon settings set")).print_long_help()?);
+        out!("{}", SetArgs::augment_args(Command::new("antiphon settings set")).render_long_help());
+        return Ok(());
     };
     let settings = Settings::find(name)?;
     if args.help {
