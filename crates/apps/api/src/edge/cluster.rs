@@ -10,6 +10,7 @@ use ports::requests::methods::Handlers;
 use ports::requests::{CONTROL_GROUP, limits, validate};
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
+use types::ids::SiteId;
 use types::routing_config::RoutingConfig;
 
 use super::Edge;
@@ -98,6 +99,9 @@ impl Edge {
             ..errors_and_warnings(&parsed, current.as_ref(), self.clock().now_ms())
         };
         if let Ok(versioned) = &parsed {
+            let has_node = |site: &SiteId| self.locator().has_node_at(site);
+            let unserved = config_diff::sites_without_nodes(current.as_ref(), versioned, has_node);
+            checked.warnings.extend(unserved);
             checked.changes =
                 config_diff::summarize_edit(current.as_ref(), versioned, text_differs);
             (checked.differences, checked.differences_omitted) =

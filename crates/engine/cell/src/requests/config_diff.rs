@@ -8,7 +8,7 @@ use codec::routing_toml::{DifferenceKind, KeyDifference, SectionDifference, diff
 use ports::requests::limits;
 use proto_api::v1 as api;
 use proto_api::v1::ValidationError;
-use types::ids::AttributeId;
+use types::ids::{AttributeId, SiteId};
 use types::routing_config::{
     AttributeConfig, AttributeType, CustomerAttribute, Pool, RoutingConfig,
 };
@@ -92,6 +92,24 @@ pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<St
         ))
     });
     entry.chain(unused_outsourcer_limits(after)).take(WARNINGS_MAX).collect()
+}
+
+/// Returns a warning for each new site that has no node. A site can be declared before it joins, but
+/// its name is more often mistyped, or left over from a sample.
+pub fn sites_without_nodes(
+    before: Option<&RoutingConfig>,
+    after: &RoutingConfig,
+    has_node: impl Fn(&SiteId) -> bool,
+) -> Vec<String> {
+    let is_new = |site: &SiteId| before.is_none_or(|before| !before.sites.contains_key(site));
+    let unserved = after.sites.keys().filter(|site| is_new(site) && !has_node(site));
+    let warning = |site| {
+        format!(
+            "site {site} has no node, so another site serves its agents and accounts; \
+             `antiphon status` lists the sites that have one"
+        )
+    };
+    unserved.take(WARNINGS_MAX).map(warning).collect()
 }
 
 /// Returns a warning for each site that caps the concurrent conversations of outsourced agents but
@@ -376,6 +394,24 @@ mod tests {
             agent.pool = Pool::Outsourcer;
         }
         assert_eq!(warnings(Some(&config), &config), [""; 0]);
+    }
+
+    #[test]
+    fn only_a_new_site_without_a_node_produces_a_warning() {
+        let with = |names: &[&str]| {
+            let site = SiteRoutingConfig {
+                display_name: "Frankfurt".into(),
+                time_zone: "Europe/Berlin".into(),
+                outsourced_max: None,
+                outsourced_per_hour: None,
+            };
+            let sites = names.iter().map(|name| (SiteId::new(name).unwrap(), site.clone()));
+            RoutingConfig { sites: sites.collect(), ..config_with(&[]) }
+        };
+        let (before, after) = (with(&["planned"]), with(&["planned", "fra", "main"]));
+        let warned = sites_without_nodes(Some(&before), &after, |site| site.as_str() == "main");
+        assert_eq!(warned.len(), 1, "{warned:?}");
+        assert!(warned[0].starts_with("site fra has no node"), "{warned:?}");
     }
 
     #[test]

@@ -140,6 +140,10 @@ impl cell::handlers::CellLocator for ControlShardMap {
         self.control.latest().proposal_errors(config)
     }
 
+    fn has_node_at(&self, site: &SiteId) -> bool {
+        self.control.latest().member_nodes().any(|(_, node)| node.site == *site)
+    }
+
     fn cell_for_agent(&self, agent: &str) -> CellId {
         self.agent_placement(agent).cell
     }

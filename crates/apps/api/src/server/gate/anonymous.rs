@@ -3,7 +3,7 @@
 //! Invariant: each network has only a share of the calls, streams and request buffers, and verified
 //! customers share none of them with anonymous callers. Every write of a customer counts against their
 //! budget for text before it is forwarded or spooled. The budgets for conversations are on the cell's
-//! leader, and those for files in the `attachments` service.
+//! leader, and those for files in the `files` service.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};

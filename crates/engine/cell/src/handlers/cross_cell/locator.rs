@@ -7,7 +7,7 @@ use proto_api::v1::Refusal;
 use topology::RoutingValidationError;
 use topology::customers::accounts::AccountHistory;
 use topology::customers::home::AgentPlacement;
-use types::ids::{AccountId, AgentId, CellId, LogIndex};
+use types::ids::{AccountId, AgentId, CellId, LogIndex, SiteId};
 use types::routing_config::{Residency, RoutingConfig};
 
 /// Maps customers and agents to cells, so that requests can be routed.
@@ -58,6 +58,10 @@ pub trait CellLocator: Send + Sync + 'static {
     /// data outside the sites that the routing configuration allows.
     fn placement_errors(&self, _config: &RoutingConfig) -> Vec<RoutingValidationError> {
         Vec::new()
+    }
+    /// Returns true if a member of the cluster is at this site.
+    fn has_node_at(&self, _site: &SiteId) -> bool {
+        true
     }
     /// Returns the name of the group that has not yet supplied the list of cells, or `None` if the
     /// list is known.
