@@ -9,6 +9,9 @@ mod compression;
 #[cfg(test)]
 mod connect_test;
 mod errors;
+mod json;
+#[cfg(test)]
+mod json_test;
 mod messages;
 mod openapi;
 
@@ -30,6 +33,7 @@ use tonic::service::AxumBody;
 use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt as _};
 
+use self::json::JsonWriter;
 use self::messages::{END_STREAM, Encoding, Envelopes, envelope};
 
 type Request = http::Request<AxumBody>;
@@ -42,6 +46,7 @@ const JSON: &str = "application/json";
 struct Schemas {
     schemas: Vec<&'static Schema>,
     pool: OnceLock<DescriptorPool>,
+    json: OnceLock<JsonWriter>,
     openapi: OnceLock<Bytes>,
 }
 
@@ -55,6 +60,10 @@ impl Schemas {
             }
             pool
         })
+    }
+
+    fn json(&self) -> &JsonWriter {
+        self.json.get_or_init(|| JsonWriter::new(self.pool()))
     }
 
     fn method(&self, path: &str) -> Option<MethodDescriptor> {
@@ -74,6 +83,7 @@ impl ConnectLayer {
         Self(Arc::new(Schemas {
             schemas: schemas.collect(),
             pool: OnceLock::new(),
+            json: OnceLock::new(),
             openapi: OnceLock::new(),
         }))
     }
@@ -122,7 +132,7 @@ fn content_type(headers: &HeaderMap) -> &str {
     value.and_then(|value| value.split(';').next()).unwrap_or_default().trim()
 }
 
-async fn serve<S>(schemas: &Schemas, inner: S, request: Request) -> Response
+async fn serve<S>(schemas: &Arc<Schemas>, inner: S, request: Request) -> Response
 where
     S: Service<Request, Response = Response, Error = Infallible>,
 {
@@ -164,10 +174,10 @@ where
         Err(refused) => refused.into_http(),
     };
     if streaming {
-        return stream_response(grpc, &method, encoding);
+        return stream_response(schemas.clone(), grpc, &method, encoding);
     }
     let token = grpc.headers().get(SESSION_HEADER).cloned();
-    let mut response = match unary_response(grpc, &method, encoding).await {
+    let mut response = match unary_response(schemas, grpc, &method, encoding).await {
         Ok(response) if may_compress => compression::apply(response).await,
         Ok(response) => response,
         Err(failed) => errors::unary(&failed),
@@ -248,6 +258,7 @@ fn failure(headers: &HeaderMap) -> Option<Status> {
 }
 
 async fn unary_response(
+    schemas: &Schemas,
     grpc: Response,
     method: &MethodDescriptor,
     encoding: Encoding,
@@ -264,12 +275,18 @@ async fn unary_response(
     if framed.len() < messages::PREFIX_BYTES {
         return Err(status(internal("the RPC returned no message")));
     }
-    let message = encoding.encode(&method.output(), framed.slice(messages::PREFIX_BYTES..))?;
+    let message = framed.slice(messages::PREFIX_BYTES..);
+    let message = encoding.encode(schemas.json(), &method.output(), message)?;
     Ok(response(encoding.content_type(false), message))
 }
 
 /// Translates a stream's messages, and ends it with a message that holds its error, if any.
-fn stream_response(grpc: Response, method: &MethodDescriptor, encoding: Encoding) -> Response {
+fn stream_response(
+    schemas: Arc<Schemas>,
+    grpc: Response,
+    method: &MethodDescriptor,
+    encoding: Encoding,
+) -> Response {
     if let Some(failed) = failure(grpc.headers()) {
         return response(
             encoding.content_type(true),
@@ -279,17 +296,18 @@ fn stream_response(grpc: Response, method: &MethodDescriptor, encoding: Encoding
     let output = method.output();
     let envelopes = Envelopes::new(grpc.into_body(), usize::MAX);
     let body = stream::unfold(Some(envelopes), move |envelopes| {
-        let output = output.clone();
+        let (schemas, output) = (schemas.clone(), output.clone());
         async move {
             let mut envelopes = envelopes?;
             let next = envelopes.next().await.transpose();
-            let failed = match next.map(|message| encoding.encode(&output, message?)) {
-                Some(Ok(message)) => {
-                    return Some((Ok::<_, Infallible>(envelope(0, &message)), Some(envelopes)));
-                }
-                Some(Err(failed)) => Some(failed),
-                None => failure(&envelopes.trailers),
-            };
+            let failed =
+                match next.map(|message| encoding.encode(schemas.json(), &output, message?)) {
+                    Some(Ok(message)) => {
+                        return Some((Ok::<_, Infallible>(envelope(0, &message)), Some(envelopes)));
+                    }
+                    Some(Err(failed)) => Some(failed),
+                    None => failure(&envelopes.trailers),
+                };
             Some((Ok(envelope(END_STREAM, &errors::end_of_stream(failed.as_ref()))), None))
         }
     });

@@ -5,11 +5,13 @@ use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use ports::requests::errors::{RefusalExt as _, internal, refusal, status};
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, MessageDescriptor};
 use proto_api::v1::ErrorReason;
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 use tonic::service::AxumBody;
+
+use super::json::{JsonWriter, Malformed};
 
 /// The length of an envelope's prefix, which Connect and gRPC share: one byte of flags and the
 /// message's length as a big-endian 32-bit number.
@@ -61,21 +63,17 @@ impl Encoding {
     /// Converts a response from protobuf. JSON includes the fields that have their default value.
     pub(super) fn encode(
         self,
+        writer: &JsonWriter,
         descriptor: &MessageDescriptor,
         message: Bytes,
     ) -> Result<Bytes, Status> {
         if matches!(self, Self::Proto) {
             return Ok(message);
         }
-        let failed = |error: &dyn std::fmt::Display| {
-            status(internal(format!("cannot convert the response to JSON: {error}")))
-        };
-        let message =
-            DynamicMessage::decode(descriptor.clone(), message).map_err(|error| failed(&error))?;
-        let mut json = serde_json::Serializer::new(Vec::new());
-        let options = SerializeOptions::new().skip_default_fields(false);
-        message.serialize_with_options(&mut json, &options).map_err(|error| failed(&error))?;
-        Ok(json.into_inner().into())
+        let json = writer.write(descriptor, &message).map_err(|Malformed| {
+            status(internal(format!("the response is not a valid {}", descriptor.name())))
+        })?;
+        Ok(json.into())
     }
 }
 
