@@ -111,6 +111,9 @@ class MailServer:
         writer.write(b"220 ready\r\n")
         recipients = []
         async for line in reader:
+            if line.startswith(b"EHLO"):
+                writer.write(b"250-hello\r\n250 PIPELINING\r\n")
+                continue
             if line.startswith(b"RCPT"):
                 recipients += re.findall("<(.*)>", line.decode())
             elif line.startswith(b"DATA"):

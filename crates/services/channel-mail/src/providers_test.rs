@@ -454,6 +454,27 @@ async fn connection_that_the_server_has_ended_causes_no_failure_and_no_duplicate
 }
 
 #[tokio::test(start_paused = true)]
+async fn replies_to_an_envelope_that_was_sent_ahead_are_not_taken_for_the_next_mail() {
+    let (servers, adapter) = start(&[]).await;
+    adapter.send(&reply()).await.unwrap();
+    let count =
+        |verb: &str| servers.state().received.iter().filter(|line| line.starts_with(verb)).count();
+
+    servers.state().refusal = Some(("MAIL", "552 5.3.4 Message size exceeds fixed limit"));
+    assert!(adapter.send(&reply()).await.unwrap_err().is_final());
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!((count("RCPT"), count("DATA")), (2, 1));
+
+    servers.state().refusal = Some(("RCPT", "550 5.1.1 No such user"));
+    assert_eq!(adapter.send(&reply()).await.unwrap_err().cause, Cause::Recipient);
+
+    servers.state().refusal = None;
+    adapter.send(&reply()).await.unwrap();
+    let state = servers.state();
+    assert_eq!((state.sent, state.sign_ins), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_without_an_answer_is_handed_over_three_times_at_most() {
     let (servers, adapter) = start(&[]).await;
     adapter.send(&reply()).await.unwrap();

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a mail is repeated on a new connection only if the server cannot have accepted it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -149,7 +149,7 @@ impl Pool {
     ) -> Result<Accepted, ProviderError> {
         self.unanswered.admit(&mail.message_id).await?;
         let _slot = self.slots.acquire().await;
-        if let Some(mut kept) = self.resume().await {
+        if let Some(mut kept) = self.resume(account, Some(mail)).await {
             match kept.submit(account, mail, &self.unanswered).await {
                 Err(error) if kept.may_be_worn_out(&error) => kept.quit().await,
                 result => return self.finish(account, kept, result).await,
@@ -179,7 +179,7 @@ impl Pool {
             Connection::greet(account).await?.quit().await;
             return Ok(());
         };
-        match self.resume().await {
+        match self.resume(account, None).await {
             Some(kept) => self.keep(account, kept).await,
             // Another site may be the one that sends, and needs the account's connections.
             None => Connection::open(account).await?.quit().await,
@@ -203,11 +203,12 @@ impl Pool {
         futures::future::join_all(idle.into_iter().map(|(connection, _)| connection.quit())).await;
     }
 
-    /// Returns the latest unused connection, unless the server has closed it.
-    async fn resume(&self) -> Option<Connection> {
+    /// Returns the latest unused connection, unless the server has closed it. `next` is the mail that
+    /// it will carry.
+    async fn resume(&self, account: &Account, next: Option<&Composed>) -> Option<Connection> {
         let (mut connection, _) = self.idle.lock().await.pop()?;
-        let reset = timeout(RESUME_TIMEOUT, connection.require("RSET", 2, Phase::Sender)).await;
-        if matches!(reset, Ok(Ok(_))) {
+        let reset = timeout(RESUME_TIMEOUT, connection.reset(account, next)).await;
+        if matches!(reset, Ok(Ok(()))) {
             return Some(connection);
         }
         // The others have been unused for even longer.
@@ -285,6 +286,8 @@ struct Connection {
     /// The lines of the reply to `EHLO`, in uppercase.
     extensions: Vec<String>,
     progress: Progress,
+    /// The commands that were sent ahead, and whose replies have not been read.
+    ahead: VecDeque<String>,
 }
 
 impl Connection {
@@ -312,6 +315,7 @@ impl Connection {
             secrets: account.secrets.clone(),
             extensions: Vec::new(),
             progress: Progress::Begun,
+            ahead: VecDeque::new(),
         };
         let greeting = connection.read().await?;
         connection.expect(greeting, 2, Phase::Greeting)?;
@@ -375,18 +379,30 @@ impl Connection {
         self.expect(reply, 2, Phase::SignIn).map(drop)
     }
 
-    async fn name_sender(&mut self, account: &Account, option: &str) -> Result<(), ProviderError> {
-        let command = format!("MAIL FROM:<{}>{option}", account.identity.address);
-        self.require(&command, 2, Phase::Sender).await.map(drop)
-    }
-
-    async fn submit(
+    /// Forgets the previous mail. If the server allows it (RFC 2920), the envelope of the next one is
+    /// sent in the same round trip. `DATA` never is, because a refused recipient must stop the mail.
+    async fn reset(
         &mut self,
         account: &Account,
-        mail: &Composed,
-        unanswered: &Unanswered,
-    ) -> Result<Accepted, ProviderError> {
-        self.progress = Progress::Begun;
+        next: Option<&Composed>,
+    ) -> Result<(), ProviderError> {
+        if let Some(mail) = next.filter(|_| self.extension("PIPELINING").is_some())
+            && let Ok(options) = self.options_for(mail)
+        {
+            let mut commands = vec!["RSET".to_owned(), sender_command(account, &options)];
+            commands.extend(mail.recipients.iter().map(recipient_command));
+            self.wire.write_line(&commands.join("\r\n")).await?;
+            self.ahead.extend(commands);
+        }
+        self.require("RSET", 2, Phase::Sender).await.map(drop)
+    }
+
+    async fn name_sender(&mut self, account: &Account, options: &str) -> Result<(), ProviderError> {
+        self.require(&sender_command(account, options), 2, Phase::Sender).await.map(drop)
+    }
+
+    /// Returns the options of `MAIL FROM` that a mail needs, and fails if the server cannot take it.
+    fn options_for(&self, mail: &Composed) -> Result<String, ProviderError> {
         let is_ascii = mail.recipients.iter().all(|recipient| recipient.to_string().is_ascii());
         if !is_ascii && self.extension("SMTPUTF8").is_none() {
             let summary = "the SMTP server supports only addresses in ASCII";
@@ -403,7 +419,17 @@ impl Connection {
         let is_8bit = self.extension("8BITMIME").is_some() && !mail.bytes.is_ascii();
         let body = if is_8bit { " BODY=8BITMIME" } else { "" };
         let addresses = if is_ascii { "" } else { " SMTPUTF8" };
-        self.name_sender(account, &format!("{body}{addresses}")).await?;
+        Ok(format!("{body}{addresses}"))
+    }
+
+    async fn submit(
+        &mut self,
+        account: &Account,
+        mail: &Composed,
+        unanswered: &Unanswered,
+    ) -> Result<Accepted, ProviderError> {
+        self.progress = Progress::Begun;
+        self.name_sender(account, &self.options_for(mail)?).await?;
         self.progress = Progress::Named;
         let refused_copies = self.name_recipients(account, mail).await?;
         self.require("DATA", 3, Phase::Content).await?;
@@ -435,7 +461,7 @@ impl Connection {
         let mut last_refusal = None;
         for (index, recipient) in mail.recipients.iter().enumerate() {
             let address = recipient.to_string();
-            let command = format!("RCPT TO:<{address}>");
+            let command = recipient_command(recipient);
             let is_signed_in = account.smtp_credentials.is_some();
             let phase = Phase::Recipient { address: &address, is_signed_in };
             let Err(error) = self.require(&command, 2, phase).await else {
@@ -498,7 +524,16 @@ impl Connection {
         Err(refusals::smtp(phase, reply.code, &text, &self.secrets))
     }
 
+    /// Returns the reply to a command, and sends it unless it was sent ahead.
     async fn command(&mut self, command: &str) -> Result<Reply, ProviderError> {
+        // The commands before it belong to a mail that was given up.
+        while let Some(sent) = self.ahead.pop_front() {
+            let reply = self.read().await?;
+            if sent == command {
+                return Ok(reply);
+            }
+        }
+
         self.wire.write_line(command).await?;
         self.read().await
     }
@@ -519,6 +554,14 @@ impl Connection {
             }
         }
     }
+}
+
+fn sender_command(account: &Account, options: &str) -> String {
+    format!("MAIL FROM:<{}>{options}", account.identity.address)
+}
+
+fn recipient_command(address: &impl std::fmt::Display) -> String {
+    format!("RCPT TO:<{address}>")
 }
 
 /// Doubles each dot that starts a line, and appends the line that ends the data. A bare CR or LF

@@ -58,7 +58,7 @@ impl Session {
     fn execute(&mut self, state: &State, line: &str) -> &'static str {
         let limits = state.limits;
         match line.split(' ').next().unwrap_or_default() {
-            "EHLO" => return "250-hello\r\n250 AUTH PLAIN XOAUTH2",
+            "EHLO" => return "250-hello\r\n250-PIPELINING\r\n250 AUTH PLAIN XOAUTH2",
             "AUTH" => return "235 welcome",
             "QUIT" => return "221 bye",
             "MAIL" if limits.connection_mails_max.is_some_and(|max| self.sent >= max) => {
