@@ -4,6 +4,9 @@
 //! Accents are removed before German stemming, so a word in any language matches without them.
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
 use frostem::{Algorithm, Stemmer};
 use types::text::{fold, is_east_asian, simplified, unaccented};
 
@@ -36,7 +39,8 @@ pub fn words(text: &str) -> Vec<Word> {
     } else {
         fold(text.chars()).map(simplified).collect()
     };
-    let (english, german) = (Stemmer::new(Algorithm::English), Stemmer::new(Algorithm::German));
+    // Stemming is most of the work, and a text repeats its words.
+    let mut stems = BTreeMap::new();
     let unstemmed = |term| Word { term, alternative: None };
     let (mut words, mut word, mut previous) = (Vec::new(), String::new(), None);
     for character in folded.chars().chain([' ']) {
@@ -48,13 +52,8 @@ pub fn words(text: &str) -> Vec<Word> {
             continue;
         }
         if !word.is_empty() {
-            let term = english.stem(&word).into_owned();
-            if !word.is_ascii() {
-                word = word.chars().map(unaccented).collect();
-            }
-            let alternative = Some(german.stem(&word).into_owned()).filter(|stem| *stem != term);
-            words.push(Word { term, alternative });
-            word.clear();
+            let known = stems.entry(std::mem::take(&mut word));
+            words.push(known.or_insert_with_key(|word| stemmed(word)).clone());
         }
         let current = Some(character)
             .filter(|character| is_east_asian(*character) && character.is_alphanumeric());
@@ -65,6 +64,15 @@ pub fn words(text: &str) -> Vec<Word> {
         previous = current;
     }
     words
+}
+
+/// Returns the stems of a folded word.
+fn stemmed(word: &str) -> Word {
+    let term = Stemmer::new(Algorithm::English).stem(word).into_owned();
+    let plain: Cow<'_, str> =
+        if word.is_ascii() { word.into() } else { word.chars().map(unaccented).collect() };
+    let german = Stemmer::new(Algorithm::German).stem(&plain).into_owned();
+    Word { alternative: Some(german).filter(|stem| *stem != term), term }
 }
 
 /// Returns the distinct words of a query.

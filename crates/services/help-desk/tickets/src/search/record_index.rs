@@ -11,7 +11,8 @@
 //! even if the source leaves the record out. Any further documents therefore belong to records whose
 //! deletion the index has missed, and it checks its IDs against the store until the numbers agree.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ const SWEEP_IDS: usize = 10_000;
 const PENDING_RECORDS_MAX: usize = 1_000;
 /// The amount of text, read for searches, at which an update commits. It bounds their memory.
 const PENDING_TEXT_BYTES_MAX: usize = 8 << 20;
+/// The number of changed documents whose fingerprints are kept. They take about 400 KiB.
+const FINGERPRINTS_MAX: usize = 5_000;
 
 /// Returns the name of an index's directory.
 pub(crate) fn directory_name(cell: u32, source: &dyn SearchSource) -> String {
@@ -85,6 +88,13 @@ fn document<'a>(id: &'a str, content: &'a SearchDocument) -> Document<'a> {
     Document { id, title, text, filters, position: *position }
 }
 
+fn fingerprint(content: &SearchDocument) -> u64 {
+    let SearchDocument { title, text, filters, position } = content;
+    let mut hasher = DefaultHasher::new();
+    (title, text, filters, position).hash(&mut hasher);
+    hasher.finish()
+}
+
 /// An open index. An update can be abandoned at any read, and the next one continues its work.
 struct State {
     source: Arc<dyn SearchSource>,
@@ -93,6 +103,9 @@ struct State {
     writer: Writer,
     checkpoint: Checkpoint,
     pending: Pending,
+    /// The fingerprints of the documents that the writer has lately replaced, by ID. Many changes to
+    /// a record, such as the delivery of a reply, leave its document as it is.
+    written: BTreeMap<String, u64>,
     has_uncommitted: bool,
     /// False while the disk is nearly full.
     has_room: bool,
@@ -126,6 +139,7 @@ impl State {
             writer,
             checkpoint,
             pending: Pending::default(),
+            written: BTreeMap::new(),
             has_uncommitted: false,
             has_room: true,
             swept_id: String::new(),
@@ -301,6 +315,13 @@ impl State {
         let id = record.key.id();
         // The first pass reads each ID once, and a deletion costs a lookup in every segment.
         if self.checkpoint.after_id.is_none() {
+            if self.written.len() >= FINGERPRINTS_MAX {
+                self.written.clear();
+            }
+            let fingerprint = fingerprint(&content);
+            if self.written.insert(id.to_owned(), fingerprint) == Some(fingerprint) {
+                return Ok(());
+            }
             self.writer.delete(id);
         }
         self.has_uncommitted = true;
@@ -308,6 +329,7 @@ impl State {
     }
 
     fn delete(&mut self, id: &str) {
+        self.written.remove(id);
         self.writer.delete(id);
         self.has_uncommitted = true;
     }
@@ -441,6 +463,29 @@ mod tests {
         state.has_room = true;
         assert!(state.update(records, Demand::Commit).is_ok());
         assert_eq!(state.index.documents(), 6_000);
+    }
+
+    #[test]
+    fn unchanged_document_is_not_written_again_unless_it_was_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut records = Records::default();
+        let mut state = open(directory.path(), "a", &records);
+        state.update(records.clone(), Demand::Commit).unwrap();
+        write(&mut records, 0..1);
+        state.update(records.clone(), Demand::Commit).unwrap();
+
+        let note = records.get(&Key::new("note", "0")).unwrap();
+        let is_written = |state: &mut State, note: &Record| {
+            state.put(&Snapshot(records.clone()), note).unwrap();
+            std::mem::take(&mut state.has_uncommitted)
+        };
+        assert!(!is_written(&mut state, &note));
+        assert!(is_written(&mut state, &Record::new(note.key.clone(), b"coat".to_vec())));
+        assert!(is_written(&mut state, &note));
+
+        state.delete("0");
+        state.commit().unwrap();
+        assert!(is_written(&mut state, &note));
     }
 
     #[test]
