@@ -181,6 +181,11 @@ impl Knowledge {
             return Ok((Vec::new(), false));
         }
         let indexed = self.indexed().await?;
+        // The inbox searches for every thread that it opens, also in a company without articles.
+        if indexed.catalog.entries.is_empty() {
+            return Ok((Vec::new(), false));
+        }
+
         let embeddings = self.embed_question(&indexed, scope, &search).await.unwrap_or_default();
         let is_semantic = !embeddings.is_empty();
         let job = move || indexed.catalog.search_with(&search, &embeddings);
