@@ -4,13 +4,15 @@
 //! same tickets for all callers whom those tickets do not name, so it is evaluated once for them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
+use prost::Message as _;
 use proto_api::v1::Principal;
 
 use crate::inbox::streams::subscriber::{Change, Version};
 use crate::model::policy::{Policy, user_of};
-use crate::v1::{TicketFilter, TicketView};
+use crate::v1::TicketView;
 use crate::views::criteria::Criteria;
 
 /// Whether something was true of a ticket before its change, and is true after it.
@@ -30,10 +32,23 @@ pub struct Placement {
     pub is_in_view: Vec<BeforeAndAfter>,
 }
 
-/// A placement, and what it was computed from.
+/// Identifies the filter of a view. Every batch compares those of all streams, and the filters
+/// themselves are too large for that.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FilterKey(u64);
+
+impl FilterKey {
+    /// Hashes a view's filter.
+    pub fn of(view: &TicketView) -> Self {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&view.filter.clone().unwrap_or_default().encode_to_vec());
+        Self(hasher.finish())
+    }
+}
+
+/// A placement, and the policy under which it was computed.
 struct Evaluated {
     policy: Arc<Policy>,
-    filter: Option<TicketFilter>,
     placement: Arc<Placement>,
 }
 
@@ -42,8 +57,8 @@ pub struct Placements<'a> {
     changes: &'a [Arc<Change>],
     /// The users for whom a view may hold other tickets than for anyone else.
     named: BTreeSet<&'a str>,
-    /// The views of all other callers, by ID.
-    shared: BTreeMap<String, Evaluated>,
+    /// The views of all other callers.
+    shared: BTreeMap<FilterKey, Evaluated>,
 }
 
 impl<'a> Placements<'a> {
@@ -63,16 +78,16 @@ impl<'a> Placements<'a> {
     }
 
     /// Returns the placement in each of a caller's views.
-    pub fn in_views(
+    pub fn in_views<'v>(
         &mut self,
         policy: &Arc<Policy>,
         caller: &Principal,
-        views: &[TicketView],
+        views: impl Iterator<Item = (&'v TicketView, FilterKey)>,
     ) -> Vec<Arc<Placement>> {
         if self.named.contains(user_of(caller).as_str()) {
-            views.iter().map(|view| self.evaluate(policy, caller, view)).collect()
+            views.map(|(view, _)| self.evaluate(policy, caller, view)).collect()
         } else {
-            views.iter().map(|view| self.evaluate_once(policy, caller, view)).collect()
+            views.map(|(view, key)| self.evaluate_once(policy, caller, view, key)).collect()
         }
     }
 
@@ -81,22 +96,17 @@ impl<'a> Placements<'a> {
         policy: &Arc<Policy>,
         caller: &Principal,
         view: &TicketView,
+        key: FilterKey,
     ) -> Arc<Placement> {
-        // A stream can lag behind an edit of the view, or behind new rights.
-        if let Some(known) = self.shared.get(&view.view_id)
+        // A stream can lag behind new rights.
+        if let Some(known) = self.shared.get(&key)
             && Arc::ptr_eq(&known.policy, policy)
-            && known.filter == view.filter
         {
             return known.placement.clone();
         }
 
         let placement = self.evaluate(policy, caller, view);
-        let evaluated = Evaluated {
-            policy: policy.clone(),
-            filter: view.filter.clone(),
-            placement: placement.clone(),
-        };
-        self.shared.insert(view.view_id.clone(), evaluated);
+        self.shared.insert(key, Evaluated { policy: policy.clone(), placement: placement.clone() });
         placement
     }
 

@@ -65,14 +65,14 @@ impl OpenTicket {
     }
 }
 
-/// The viewers of all nodes, by ticket ID and user name.
-#[derive(Default)]
+/// The viewers at all nodes of the tickets that are open at this one, by ticket ID and user name.
 pub struct Viewers(BTreeMap<String, BTreeMap<String, Viewer>>);
 
 impl Viewers {
     /// Merges the lists of the other nodes with that of this node.
     pub fn merge(local: &[Presence], remote: &RemoteLists<NodePresence>) -> Self {
-        let mut viewers = Self::default();
+        let open = local.iter().map(|entry| (entry.ticket_id.clone(), BTreeMap::new()));
+        let mut viewers = Self(open.collect());
         viewers.add(local);
         remote.for_each(|list| viewers.add(&list.open));
         viewers
@@ -81,7 +81,7 @@ impl Viewers {
     /// Adds a node's list. A user with several streams appears once.
     fn add(&mut self, entries: &[Presence]) {
         for entry in entries {
-            let viewers = self.0.entry(entry.ticket_id.clone()).or_default();
+            let Some(viewers) = self.0.get_mut(&entry.ticket_id) else { continue };
             for viewer in &entry.viewers {
                 let known = viewers.entry(viewer.user.clone()).or_insert_with(|| viewer.clone());
                 known.typing |= viewer.typing;

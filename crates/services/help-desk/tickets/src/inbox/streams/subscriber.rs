@@ -339,7 +339,7 @@ impl Subscriber {
             let may_see = |version: &Version| state.visible(&self.caller, Some(version)).is_some();
             is_visible.push(change.test(may_see));
         }
-        let in_views = placements.in_views(&policy, &self.caller, state.counter.views());
+        let in_views = placements.in_views(&policy, &self.caller, state.counter.keyed_views());
         state.counter.apply(cell, &in_views, &is_visible);
 
         let shown = state.focus.clone();

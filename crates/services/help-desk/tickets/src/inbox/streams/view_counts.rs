@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::inbox::streams::placements::{BeforeAndAfter, Placement};
+use crate::inbox::streams::placements::{BeforeAndAfter, FilterKey, Placement};
 use crate::stored::ViewCount;
 use crate::v1::{TicketFilter, TicketView, WatchInboxResponse};
 use crate::views::counts::{self, COUNT_MAX};
@@ -48,14 +48,14 @@ struct Count {
 }
 
 impl Count {
-    fn adjust(&mut self, difference: i32) {
+    fn adjust(&mut self, difference: i32, now: Instant) {
         self.value.count = self.value.count.saturating_add_signed(difference);
         if let Some(meanwhile) = &mut self.meanwhile {
             *meanwhile += difference;
         }
         // A count that has stopped early is only a lower bound.
         let is_unknown = self.value.has_more && self.value.count <= COUNT_MAX as u32;
-        self.counted_at.take_if(|at| is_unknown || at.elapsed() > COUNT_AGE_MAX);
+        self.counted_at.take_if(|at| is_unknown || now - *at > COUNT_AGE_MAX);
     }
 }
 
@@ -87,6 +87,8 @@ impl CellCounts {
 /// A caller's views with their counts.
 pub struct ViewCounter {
     views: Vec<TicketView>,
+    /// In the order of the views.
+    keys: Vec<FilterKey>,
     /// Has every running cell.
     cells: BTreeMap<u32, CellCounts>,
     /// The counts that the client has, in the order of the views. Absent until it has these views.
@@ -96,7 +98,8 @@ pub struct ViewCounter {
 impl ViewCounter {
     /// Starts with no counts in any of the cells.
     pub fn new(views: Vec<TicketView>, running_cells: &[u32]) -> Self {
-        let mut counter = Self { views, cells: BTreeMap::new(), reported: None };
+        let keys = views.iter().map(FilterKey::of).collect();
+        let mut counter = Self { views, keys, cells: BTreeMap::new(), reported: None };
         counter.set_cells(running_cells);
         counter
     }
@@ -104,6 +107,11 @@ impl ViewCounter {
     /// Returns the views, without counts.
     pub fn views(&self) -> &[TicketView] {
         &self.views
+    }
+
+    /// Returns each view with the key of its filter.
+    pub fn keyed_views(&self) -> impl Iterator<Item = (&TicketView, FilterKey)> {
+        self.views.iter().zip(self.keys.iter().copied())
     }
 
     /// Replaces the views. If they differ, the client gets them once every cell has counted them.
@@ -130,6 +138,7 @@ impl ViewCounter {
     /// `is_visible` says for each change whether the caller may see the ticket.
     pub fn apply(&mut self, cell: u32, in_views: &[Arc<Placement>], is_visible: &[BeforeAndAfter]) {
         let Some(cell) = self.cells.get_mut(&cell) else { return };
+        let now = Instant::now();
         for (placement, count) in in_views.iter().zip(&mut cell.counts) {
             for (is_in_view, is_visible) in placement.is_in_view.iter().zip(is_visible) {
                 let was_counted = is_in_view.before && is_visible.before;
@@ -138,7 +147,7 @@ impl ViewCounter {
                     // Only the search index knows whether the ticket has the words.
                     count.counted_at = None;
                 } else if was_counted != is_counted {
-                    count.adjust(if is_counted { 1 } else { -1 });
+                    count.adjust(if is_counted { 1 } else { -1 }, now);
                 }
             }
         }
@@ -182,7 +191,7 @@ impl ViewCounter {
             {
                 count.value = value;
                 if difference != 0 {
-                    count.adjust(difference);
+                    count.adjust(difference, Instant::now());
                 }
             }
         }
