@@ -28,6 +28,8 @@ pub(crate) const CONNECTIONS_MAX: u32 = 3;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a kept connection has to show that it still works.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
+/// A connection that has worked this recently is probably still open.
+const RECENT_USE: Duration = Duration::from_secs(5);
 /// The deadline of a command. The reply to the mail itself has only the caller's.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for the last reply on a connection, such as that to `QUIT`.
@@ -206,9 +208,10 @@ impl Pool {
     /// Returns the latest unused connection, unless the server has closed it. `next` is the mail that
     /// it will carry.
     async fn resume(&self, account: &Account, next: Option<&Composed>) -> Option<Connection> {
-        let (mut connection, _) = self.idle.lock().await.pop()?;
-        let reset = timeout(RESUME_TIMEOUT, connection.reset(account, next)).await;
-        if matches!(reset, Ok(Ok(()))) {
+        let (mut connection, expiry) = self.idle.lock().await.pop()?;
+        // An envelope that is sent ahead can delay the reply that shows the connection to work.
+        let is_recent = Instant::now() + IDLE_TIME_MAX < expiry + RECENT_USE;
+        if connection.reset(account, next.filter(|_| is_recent)).await.is_ok() {
             return Some(connection);
         }
         // The others have been unused for even longer.
@@ -386,6 +389,7 @@ impl Connection {
         account: &Account,
         next: Option<&Composed>,
     ) -> Result<(), ProviderError> {
+        let mut deadline = RESUME_TIMEOUT;
         if let Some(mail) = next.filter(|_| self.extension("PIPELINING").is_some())
             && let Ok(options) = self.options_for(mail)
         {
@@ -393,8 +397,9 @@ impl Connection {
             commands.extend(mail.recipients.iter().map(recipient_command));
             self.wire.write_line(&commands.join("\r\n")).await?;
             self.ahead.extend(commands);
+            deadline = COMMAND_TIMEOUT;
         }
-        self.require("RSET", 2, Phase::Sender).await.map(drop)
+        within("SMTP", deadline, self.require("RSET", 2, Phase::Sender)).await.map(drop)
     }
 
     async fn name_sender(&mut self, account: &Account, options: &str) -> Result<(), ProviderError> {
