@@ -190,8 +190,14 @@ impl JsonWriter {
             Kind::Uint64 | Kind::Fixed64 => write_quoted(json, bits.into()),
             Kind::Int64 | Kind::Sfixed64 => write_quoted(json, (bits as i64).into()),
             Kind::Sint64 => write_quoted(json, unzigzagged.into()),
-            Kind::Double => write_float(json, f64::from_bits(bits)),
-            Kind::Float => write_float(json, f32::from_bits(bits as u32).into()),
+            Kind::Double => match f64::from_bits(bits) {
+                number if number.is_finite() => serde_json::to_writer(json, &number),
+                other => serde_json::to_writer(json, name_of(other)),
+            },
+            Kind::Float => match f32::from_bits(bits as u32) {
+                number if number.is_finite() => serde_json::to_writer(json, &number),
+                other => serde_json::to_writer(json, name_of(other.into())),
+            },
         };
         written.map_err(|_| Malformed)
     }
@@ -277,12 +283,13 @@ fn write_quoted(json: &mut Vec<u8>, number: i128) -> serde_json::Result<()> {
     Ok(())
 }
 
-fn write_float(json: &mut Vec<u8>, number: f64) -> serde_json::Result<()> {
-    if number.is_finite() {
-        serde_json::to_writer(json, &number)
-    } else if number.is_nan() {
-        serde_json::to_writer(json, "NaN")
+/// Returns the name of a number that is not finite.
+fn name_of(number: f64) -> &'static str {
+    if number.is_nan() {
+        "NaN"
+    } else if number > 0.0 {
+        "Infinity"
     } else {
-        serde_json::to_writer(json, if number > 0.0 { "Infinity" } else { "-Infinity" })
+        "-Infinity"
     }
 }

@@ -63,7 +63,7 @@ fn pick<T: Clone>(random: &Random, choices: &[T]) -> T {
 
 fn any_value(random: &Random, kind: &Kind, depth: u32) -> Value {
     let bits = pick(random, &[0, 1, 2, 300, u64::MAX, 1 << 31, 1 << 63, random.next_u64()]);
-    let float = pick(random, &[0.0, -2.5, 1024.125, f32::NAN, f32::INFINITY, f32::NEG_INFINITY]);
+    let float = pick(random, &[0.0, -2.5, 0.1, f32::NAN, f32::INFINITY, f32::NEG_INFINITY]);
     let text = pick(random, &["", "{", "[", "plain", "\"quoted\"\\\n\0", "退款 ü 🙂"]);
     match kind {
         Kind::Double => Value::F64(float.into()),
@@ -106,17 +106,19 @@ fn any_message(random: &Random, descriptor: &MessageDescriptor, depth: u32) -> D
 fn every_message_has_the_json_of_the_reference() {
     let (pool, random) = (pool(), Random::from_seed(1));
     let writer = JsonWriter::new(&pool);
+    // The entries of a map are in no particular order.
+    let parse = |json: &[u8]| serde_json::from_slice::<serde_json::Value>(json).unwrap();
     let options = SerializeOptions::new().skip_default_fields(false);
 
     for descriptor in pool.all_messages().filter(|it| it.package_name() != "google.protobuf") {
         let rounds = if descriptor.name() == "Scalars" { 200 } else { 3 };
         for _ in 0..rounds {
             let message = any_message(&random, &descriptor, 0);
-            let expected = message.serialize_with_options(serde_json::value::Serializer, &options);
+            let mut expected = serde_json::Serializer::new(Vec::new());
+            message.serialize_with_options(&mut expected, &options).unwrap();
 
             let json = writer.write(&descriptor, &message.encode_to_vec()).unwrap();
-            let json: serde_json::Value = serde_json::from_slice(&json).unwrap();
-            assert_eq!(json, expected.unwrap(), "{}", descriptor.full_name());
+            assert_eq!(parse(&json), parse(&expected.into_inner()), "{}", descriptor.full_name());
         }
     }
 }
