@@ -16,7 +16,7 @@ use platform::config::{Config, ConfigSources, LayeredConfig};
 use platform::real::Threads;
 use ports::requests::errors::is_transient;
 use proto_api::v1::Refusal;
-use records::{Key, Query, Usage};
+use records::{Query, Usage};
 use serde::{Deserialize, Serialize};
 use tickets::testing::{ENTRY_KIND, TICKET_KIND};
 use tokio::time::{Instant, sleep, timeout};
@@ -93,8 +93,9 @@ async fn load(context: &ServiceContext, tickets: u64) -> anyhow::Result<Loaded> 
 
 /// Returns the usage of a kind, once the local replica has applied every committed write.
 async fn usage_of(store: &Store, cell: u32, kind: &str) -> anyhow::Result<Usage> {
-    retry(async || store.query(cell, Query::Get(Key::new(kind, "any")), None).await).await?;
+    let committed = retry(async || store.query(cell, Query::Revision, None).await).await?.revision;
     let replica = store.replica(cell).context("the node has no replica of the cell")?;
+    replica.revisions().wait_for(|revision| *revision >= committed).await?;
     Ok(replica.records().usage_of(kind))
 }
 
