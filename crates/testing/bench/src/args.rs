@@ -70,7 +70,7 @@ pub enum BenchCommand {
 #[derive(Debug, Args)]
 pub struct BenchPlotArgs {
     /// The directory that has the reports, one in each line of `NAME.jsonl`. The names are `balance`,
-    /// `distance`, `desks`, `peers` and `memory`. A missing file is skipped.
+    /// `peers` and `memory`. A missing file is skipped.
     pub reports: PathBuf,
     /// The directory that receives `NAME.svg`.
     #[arg(long, default_value = "docs/images", value_name = "DIR")]

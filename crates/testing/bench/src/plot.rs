@@ -11,13 +11,7 @@ use crate::args::BenchPlotArgs;
 type Plot = fn(&[Value]) -> anyhow::Result<Chart>;
 
 /// The plots, by the names of their files.
-const PLOTS: [(&str, Plot); 5] = [
-    ("balance", balance),
-    ("distance", distance),
-    ("desks", desks),
-    ("peers", peers),
-    ("memory", memory),
-];
+const PLOTS: [(&str, Plot); 3] = [("balance", balance), ("peers", peers), ("memory", memory)];
 
 /// Draws each plot whose reports exist.
 pub fn run(args: &BenchPlotArgs) -> anyhow::Result<()> {
@@ -84,32 +78,6 @@ fn balance(reports: &[Value]) -> anyhow::Result<Chart> {
     Ok(titled("Mean wait of each region's customers", x, y, series))
 }
 
-/// Plots reports of `company` at growing round-trip times.
-fn distance(reports: &[Value]) -> anyhow::Result<Chart> {
-    let mut series = Vec::new();
-    for (name, pointer) in [
-        ("Open a thread", "/calls/InboxPageService~1GetThread/latency_ms/p99"),
-        ("List a view", "/calls/InboxPageService~1ListView/latency_ms/p99"),
-        ("Deliver a chat message", "/delivery_p99_ms"),
-        ("Reply to a mail", "/reply_p99_ms"),
-    ] {
-        series.push(Series::new(name, Style::Line, points(reports, "/round_trip_ms", pointer)?));
-    }
-    let x = Axis::Linear("Round-trip time between the sites, in milliseconds");
-    Ok(titled("What an agent waits for", x, Axis::Linear("p99, in milliseconds"), series))
-}
-
-/// Plots reports of `company` with growing numbers of desks.
-fn desks(reports: &[Value]) -> anyhow::Result<Chart> {
-    let nodes = points(reports, "/desks_min", "/cpu_cores")?;
-    let generator = points(reports, "/desks_min", "/generator_cpu_cores")?;
-    let series = vec![
-        Series::new("Three nodes together", Style::Line, nodes),
-        Series::new("The load generator", Style::Line, generator),
-    ];
-    Ok(titled("CPU use", Axis::Linear("Busy desks"), Axis::Linear("Cores"), series))
-}
-
 /// Plots reports of `messages`, and those of other systems, which also have the field `system`. Of
 /// several runs with as many messages in flight, it shows the one with the median throughput.
 fn peers(reports: &[Value]) -> anyhow::Result<Chart> {
@@ -163,7 +131,7 @@ mod tests {
 
     #[test]
     fn missing_figure_is_an_error_instead_of_a_zero() {
-        let error = desks(&[json!({"desks_min": 100})]).unwrap_err();
-        assert_eq!(error.to_string(), "a report has no number at /cpu_cores");
+        let error = peers(&[json!({"in_flight": 1})]).unwrap_err();
+        assert_eq!(error.to_string(), "a report has no number at /acked_per_s");
     }
 }
