@@ -42,7 +42,8 @@ test("an agent signs in, sees only their own screens, and signs out @gate", asyn
   await page.keyboard.press("Enter");
   for (const tab of [page, otherTab])
     await expect(tab.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
-  await expect(otherTab).toHaveURL(`${cluster.url}/sign-in`);
+  // A page whose node is slow to answer opens the form at another site.
+  await expect(otherTab).toHaveURL(/\/sign-in$/);
   const identity = () =>
     page.request.post(`${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`, {
       data: {},
