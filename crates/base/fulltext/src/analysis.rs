@@ -5,7 +5,7 @@
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use frostem::{Algorithm, Stemmer};
 use types::text::{fold, is_east_asian, simplified, unaccented};
@@ -14,6 +14,8 @@ use types::text::{fold, is_east_asian, simplified, unaccented};
 const WORD_CHARS_MAX: usize = 40;
 /// The words of a query beyond this number are ignored. A set of them fits in a `u64`.
 const QUERY_WORDS_MAX: usize = 64;
+/// The number of words whose stems an [`Analyzer`] remembers. They take about 2 MiB.
+const STEMS_MAX: usize = 14_000;
 
 /// One unit of a text. Two words match if they share a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,36 +36,67 @@ impl Word {
 /// Splits `text` into words, in their order. Case, character width and the difference between
 /// Simplified and Traditional Chinese are removed.
 pub fn words(text: &str) -> Vec<Word> {
-    let folded = if text.is_ascii() {
-        text.to_ascii_lowercase()
-    } else {
-        fold(text.chars()).map(simplified).collect()
-    };
-    // Stemming is most of the work, and a text repeats its words.
-    let mut stems = BTreeMap::new();
-    let unstemmed = |term| Word { term, alternative: None };
-    let (mut words, mut word, mut previous) = (Vec::new(), String::new(), None);
-    for character in folded.chars().chain([' ']) {
-        if character.is_alphanumeric() && !is_east_asian(character) {
-            if word.chars().count() < WORD_CHARS_MAX {
-                word.push(character);
-            }
-            previous = None;
-            continue;
-        }
-        if !word.is_empty() {
-            let known = stems.entry(std::mem::take(&mut word));
-            words.push(known.or_insert_with_key(|word| stemmed(word)).clone());
-        }
-        let current = Some(character)
-            .filter(|character| is_east_asian(*character) && character.is_alphanumeric());
-        if let Some((first, second)) = previous.zip(current) {
-            words.push(unstemmed(String::from_iter([first, second])));
-        }
-        words.extend(current.map(String::from).map(unstemmed));
-        previous = current;
-    }
+    let mut words = Vec::new();
+    Analyzer::default().for_each_word(text, |word| words.push(word.clone()));
     words
+}
+
+/// Splits a series of texts. Stemming is most of the work, and texts share most of their words, so
+/// it remembers their stems.
+#[derive(Clone, Default)]
+pub(crate) struct Analyzer {
+    stems: HashMap<String, Word>,
+}
+
+impl Analyzer {
+    /// Calls `visit` with each of the [`words`] of `text`.
+    pub(crate) fn for_each_word(&mut self, text: &str, mut visit: impl FnMut(&Word)) {
+        let folded = if text.is_ascii() {
+            text.to_ascii_lowercase()
+        } else {
+            fold(text.chars()).map(simplified).collect()
+        };
+
+        let unstemmed = |term| Word { term, alternative: None };
+        let (mut word, mut word_chars, mut previous) = (String::new(), 0, None);
+        for character in folded.chars().chain([' ']) {
+            if character.is_alphanumeric() && !is_east_asian(character) {
+                if word_chars < WORD_CHARS_MAX {
+                    word.push(character);
+                    word_chars += 1;
+                }
+                previous = None;
+                continue;
+            }
+            if !word.is_empty() {
+                self.visit_stems(&word, &mut visit);
+                word.clear();
+                word_chars = 0;
+            }
+
+            let current = Some(character)
+                .filter(|character| is_east_asian(*character) && character.is_alphanumeric());
+            if let Some((first, second)) = previous.zip(current) {
+                visit(&unstemmed(String::from_iter([first, second])));
+            }
+            if let Some(current) = current {
+                visit(&unstemmed(current.into()));
+            }
+            previous = current;
+        }
+    }
+
+    fn visit_stems(&mut self, word: &str, visit: impl FnOnce(&Word)) {
+        if let Some(known) = self.stems.get(word) {
+            return visit(known);
+        }
+
+        // The common words are soon back.
+        if self.stems.len() >= STEMS_MAX {
+            self.stems.clear();
+        }
+        visit(self.stems.entry(word.to_owned()).or_insert_with(|| stemmed(word)));
+    }
 }
 
 /// Returns the stems of a folded word.
@@ -116,6 +149,18 @@ mod tests {
         assert!(is_match("Envío RÉSERVÉE ação Łódź Nguyễn", "envio reservee acao lodz nguyen"));
         assert!(is_match("Müller Müller", "Mueller Muller"));
         assert!(!is_match("мой", "мои"));
+    }
+
+    #[test]
+    fn analyzer_gives_the_same_words_with_remembered_and_forgotten_stems() {
+        let mut analyzer = Analyzer::default();
+        for number in 0..STEMS_MAX + 10 {
+            let text = format!("Flüge x{number}");
+            let mut found = Vec::new();
+            analyzer.for_each_word(&text, |word| found.push(word.clone()));
+            assert_eq!(found, [stemmed("flüge"), stemmed(&format!("x{number}"))]);
+            assert!(analyzer.stems.len() <= STEMS_MAX);
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::path::Path;
+use std::str::Lines;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -25,10 +26,10 @@ use tantivy::{
     Term,
 };
 
-use crate::analysis::{Word, words};
+use crate::analysis::{Analyzer, Word};
 use crate::files::{BoundedMerges, Files, Unverified};
 use crate::recent::Recent;
-use crate::spelling::{self, Start, Wanted};
+use crate::spelling::{self, Spellings, Start, Wanted};
 
 /// The full size of a writer's buffer.
 pub const WRITER_BYTES: usize = 32_000_000;
@@ -183,7 +184,7 @@ impl Index {
     }
 
     fn new(index: tantivy::Index, fields: Fields, unverified: Unverified) -> Result<Self, Error> {
-        index.tokenizers().register(TOKENIZER, WordTokenizer);
+        index.tokenizers().register(TOKENIZER, WordTokenizer::default());
         let reader = index.reader_builder().reload_policy(ReloadPolicy::Manual);
         let reader = reader.try_into()?;
         Ok(Self { index, reader, fields, unverified, searches: Arc::default() })
@@ -423,7 +424,7 @@ impl Writer {
         stored.add_text(fields.title, document.title);
         stored.add_text(fields.text, document.text);
         stored.add_u64(fields.position, document.position);
-        for term in spelling::spellings_of([document.title, document.text]) {
+        for term in Spellings::of([document.title, document.text]).iter() {
             stored.add_text(fields.spelling, term);
         }
         for term in document.filters {
@@ -473,30 +474,37 @@ impl Writer {
     }
 }
 
-#[derive(Clone)]
-struct WordTokenizer;
+/// Tantivy clones it for each segment that it writes.
+#[derive(Clone, Default)]
+struct WordTokenizer {
+    analyzer: Analyzer,
+    /// The terms of the current text, one on each line.
+    terms: String,
+}
 
-struct TermStream {
-    terms: std::vec::IntoIter<String>,
+struct TermStream<'a> {
+    terms: Lines<'a>,
     token: Token,
 }
 
 impl Tokenizer for WordTokenizer {
-    type TokenStream<'a> = TermStream;
+    type TokenStream<'a> = TermStream<'a>;
 
-    fn token_stream(&mut self, text: &str) -> TermStream {
-        let terms = words(text).into_iter();
-        let terms = terms.flat_map(|word| std::iter::once(word.term).chain(word.alternative));
-        TermStream { terms: Vec::from_iter(terms).into_iter(), token: Token::default() }
+    fn token_stream(&mut self, text: &str) -> TermStream<'_> {
+        self.terms.clear();
+        self.analyzer.for_each_word(text, |word| {
+            word.terms().for_each(|term| self.terms.extend([term, "\n"]));
+        });
+        TermStream { terms: self.terms.lines(), token: Token::default() }
     }
 }
 
-impl TokenStream for TermStream {
+impl TokenStream for TermStream<'_> {
     fn advance(&mut self) -> bool {
         let Some(term) = self.terms.next() else {
             return false;
         };
-        self.token.text = term;
+        term.clone_into(&mut self.token.text);
         self.token.position = self.token.position.wrapping_add(1);
         true
     }
@@ -630,6 +638,26 @@ mod tests {
                 assert_eq!(found, ids, "{text} with {conditions}");
             }
             writer.commit("5").unwrap();
+        }
+    }
+
+    #[test]
+    fn recent_document_is_found_by_the_words_and_filters_of_its_last_version() {
+        let index = Index::in_memory().unwrap();
+        let mut recent = Recent::default();
+        let versions = [("bag", "", "open"), ("bag", "", "closed"), ("bag", "coat", "closed")];
+        for (title, text, filter) in versions {
+            let filters = &[filter.to_owned()];
+            recent.put(&Document { id: "a", title, text, filters, position: 0 });
+
+            let is_found = |text, condition: &str| {
+                let filters = &[vec![condition.to_owned()]];
+                let query = Query { text, filters, limit: 1, ..Query::default() };
+                !index.search_with(&recent, &query).unwrap().is_empty()
+            };
+            assert!(is_found("bag", filter));
+            assert_eq!(is_found("bag", "open"), filter == "open");
+            assert_eq!(is_found("coat", filter), text == "coat");
         }
     }
 

@@ -4,35 +4,38 @@
 //! Recent documents are instead kept in memory, and a search examines each of them. Their scores use
 //! the statistics of the committed documents, so that both rank alike.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tantivy::fieldnorm::FieldNormReader;
 use tantivy::query::{Bm25StatisticsProvider as _, Bm25Weight};
 use tantivy::schema::Field;
 use tantivy::{Searcher, Term};
 
-use crate::analysis::{Word, words};
+use crate::analysis::{Analyzer, Word};
 use crate::index::{Document, Error, Fields, Hit, Query, SPELLING_SCORE, TITLE_BOOST};
-use crate::spelling::{Start, Wanted, spellings_of};
+use crate::spelling::{Spellings, Wanted};
 
 /// The terms of a title or a text.
 struct Terms {
-    frequencies: BTreeMap<String, u32>,
+    frequencies: HashMap<String, u32>,
     /// The number of all occurrences, in the index's encoding.
     length_code: u8,
 }
 
 impl Terms {
-    fn of(text: &str) -> Self {
-        let mut frequencies = BTreeMap::new();
-        for Word { term, alternative } in words(text) {
-            for term in std::iter::once(term).chain(alternative) {
-                *frequencies.entry(term).or_default() += 1;
+    fn of(text: &str, analyzer: &mut Analyzer) -> Self {
+        let mut frequencies = HashMap::new();
+        let mut length = 0;
+        analyzer.for_each_word(text, |word| {
+            for term in word.terms() {
+                *frequencies.entry(term.to_owned()).or_default() += 1;
+                length += 1;
             }
-        }
-        let length_code = FieldNormReader::fieldnorm_to_id(frequencies.values().sum());
-        Self { frequencies, length_code }
+        });
+        Self { frequencies, length_code: FieldNormReader::fieldnorm_to_id(length) }
     }
 
     /// Returns the score of the best of a word's terms, if any of them occurs.
@@ -44,19 +47,22 @@ impl Terms {
     }
 }
 
-struct Analyzed {
+/// The words of a document.
+struct Content {
+    /// The hash of the title and the text.
+    fingerprint: u64,
     title: Terms,
     text: Terms,
-    spellings: BTreeSet<String>,
+    spellings: Spellings,
+}
+
+struct Analyzed {
+    content: Arc<Content>,
     filters: Vec<String>,
     position: u64,
 }
 
 impl Analyzed {
-    fn has_start(&self, start: &Start) -> bool {
-        self.spellings.range(start.matches()).next().is_some()
-    }
-
     fn meets(&self, condition: &str) -> bool {
         let has = |term: &str| self.filters.iter().any(|own| own == term);
         condition.strip_prefix('!').map_or_else(|| has(condition), |term| !has(term))
@@ -86,19 +92,36 @@ fn weigh<'a>(
 pub struct Recent {
     /// By ID. `None` stands for a deleted document.
     documents: BTreeMap<String, Option<Arc<Analyzed>>>,
+    analyzer: Arc<Mutex<Analyzer>>,
 }
 
 impl Recent {
     /// Adds a document, or replaces the one with its ID.
     pub fn put(&mut self, document: &Document<'_>) {
         let analyzed = Analyzed {
-            title: Terms::of(document.title),
-            text: Terms::of(document.text),
-            spellings: spellings_of([document.title, document.text]),
+            content: self.content_of(document),
             filters: document.filters.to_vec(),
             position: document.position,
         };
         self.documents.insert(document.id.to_owned(), Some(Arc::new(analyzed)));
+    }
+
+    /// Analyzes a document, unless only its filters or its position have changed.
+    fn content_of(&self, document: &Document<'_>) -> Arc<Content> {
+        let texts = [document.title, document.text];
+        let mut hasher = DefaultHasher::new();
+        texts.hash(&mut hasher);
+        let fingerprint = hasher.finish();
+
+        if let Some(Some(previous)) = self.documents.get(document.id)
+            && previous.content.fingerprint == fingerprint
+        {
+            return previous.content.clone();
+        }
+
+        let mut analyzer = self.analyzer.lock();
+        let [title, text] = texts.map(|text| Terms::of(text, &mut analyzer));
+        Arc::new(Content { fingerprint, title, text, spellings: Spellings::of(texts) })
     }
 
     /// Hides the document with this ID.
@@ -140,13 +163,14 @@ impl Recent {
         let mut hits = Vec::new();
         for (id, document) in &self.documents {
             let Some(document) = document else { continue };
+            let content = &document.content;
             let mut score = 0.0;
             let mut words_found = 0;
             for (Wanted { starts, .. }, (in_title, in_text)) in wanted.iter().zip(&weights) {
-                let title = document.title.score(in_title);
-                let text = document.text.score(in_text);
+                let title = content.title.score(in_title);
+                let text = content.text.score(in_text);
                 score += TITLE_BOOST * title.unwrap_or(0.0) + text.unwrap_or(0.0);
-                let spelled = starts.iter().filter(|start| document.has_start(start)).count();
+                let spelled = starts.iter().filter(|start| content.spellings.has(start)).count();
                 score += SPELLING_SCORE * spelled as f32;
                 words_found += usize::from(title.or(text).is_some() || spelled > 0);
             }

@@ -4,7 +4,7 @@
 //! the *spelling* of each word, and of each code from each of its words on, without case, accents or
 //! punctuation. A query's word or code matches the spellings that start with it.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
 use std::ops::{Range, RangeInclusive};
 
 use types::text::{fold, is_east_asian, is_ignorable, unaccented};
@@ -51,23 +51,25 @@ pub(crate) fn tokens(text: &str) -> Vec<(Range<usize>, bool)> {
 }
 
 /// A word of a spaced script.
-struct Piece {
+struct Piece<'a> {
     range: Range<usize>,
-    spelled: String,
+    spelled: Cow<'a, str>,
 }
 
-impl Piece {
+impl Piece<'_> {
     fn has_digit(&self) -> bool {
         self.spelled.bytes().any(|byte| byte.is_ascii_digit())
     }
 }
 
-fn pieces(text: &str) -> Vec<Piece> {
+fn pieces(text: &str) -> Vec<Piece<'_>> {
     let spaced = tokens(text).into_iter().filter(|(_, stands_alone)| !stands_alone);
     let piece = |(range, _): (Range<usize>, bool)| {
         let word = &text[range.clone()];
-        let spelled = if word.is_ascii() {
-            word.to_ascii_lowercase()
+        let spelled = if word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9')) {
+            word.into()
+        } else if word.is_ascii() {
+            word.to_ascii_lowercase().into()
         } else {
             fold(word.chars()).filter(|letter| letter.is_alphanumeric()).map(unaccented).collect()
         };
@@ -77,7 +79,7 @@ fn pieces(text: &str) -> Vec<Piece> {
 }
 
 /// Returns true if two neighboring words can be parts of one code. Across a space, both need a digit.
-fn belong_together(text: &str, first: &Piece, second: &Piece) -> bool {
+fn belong_together(text: &str, first: &Piece<'_>, second: &Piece<'_>) -> bool {
     let gap = &text[first.range.end..second.range.start];
     let is_space = |sign: char| matches!(sign, ' ' | '\u{a0}' | '\u{202f}');
     let is_punctuation = |sign: char| "-./_()\u{2010}\u{2011}\u{2013}".contains(sign);
@@ -87,8 +89,13 @@ fn belong_together(text: &str, first: &Piece, second: &Piece) -> bool {
 }
 
 /// Returns the spelling of some words in a row, cut off at the longest.
-fn joined(pieces: &[Piece]) -> String {
-    pieces.iter().flat_map(|piece| piece.spelled.chars()).take(SPELLING_CHARS_MAX).collect()
+fn joined<'a>(pieces: &'a [Piece<'_>]) -> Cow<'a, str> {
+    match pieces {
+        [only] if only.spelled.len() <= SPELLING_CHARS_MAX => Cow::Borrowed(&only.spelled),
+        _ => {
+            pieces.iter().flat_map(|piece| piece.spelled.chars()).take(SPELLING_CHARS_MAX).collect()
+        }
+    }
 }
 
 fn is_phone_number(spelling: &str) -> bool {
@@ -96,22 +103,21 @@ fn is_phone_number(spelling: &str) -> bool {
 }
 
 /// One way to find a place in a text.
-struct Spelling {
-    term: String,
+struct Spelling<'a> {
+    term: &'a str,
     /// The position of the word in which it starts.
     piece: usize,
     /// The bytes of that word's spelling that precede it.
     skipped: usize,
 }
 
-fn spellings(text: &str, pieces: &[Piece]) -> Vec<Spelling> {
-    let mut spellings = Vec::new();
+fn for_each_spelling(text: &str, pieces: &[Piece<'_>], mut visit: impl FnMut(Spelling<'_>)) {
     let mut first = 0;
     for run in pieces.chunk_by(|first, second| belong_together(text, first, second)) {
         let is_code = run.iter().any(Piece::has_digit);
         for (offset, piece) in run.iter().enumerate() {
             let mut add = |term: &str, skipped: usize| {
-                spellings.push(Spelling { term: term.to_owned(), piece: first + offset, skipped });
+                visit(Spelling { term, piece: first + offset, skipped });
             };
             if !is_code {
                 // The stem finds a word that is too short to be the start of another.
@@ -143,18 +149,55 @@ fn spellings(text: &str, pieces: &[Piece]) -> Vec<Spelling> {
             let gap = &text[label.range.end..run[0].range.start];
             if gap == " " && label.spelled.len() <= LABEL_CHARS_MAX {
                 let term = joined(&pieces[before..first + run.len()]);
-                spellings.push(Spelling { term, piece: before, skipped: 0 });
+                visit(Spelling { term: &term, piece: before, skipped: 0 });
             }
         }
         first += run.len();
     }
-    spellings
 }
 
-/// Returns the spellings of a document's texts.
-pub(crate) fn spellings_of(texts: [&str; 2]) -> BTreeSet<String> {
-    let all = texts.into_iter().flat_map(|text| spellings(text, &pieces(text)));
-    all.map(|spelling| spelling.term).collect()
+/// The distinct spellings of a document.
+#[derive(Default)]
+pub(crate) struct Spellings {
+    /// All of them in a row, because a document has hundreds.
+    letters: String,
+    /// The place of each in `letters`, in the order of the spellings.
+    ranges: Vec<Range<usize>>,
+}
+
+impl Spellings {
+    pub(crate) fn of(texts: [&str; 2]) -> Self {
+        let mut found = Self::default();
+        for text in texts {
+            for_each_spelling(text, &pieces(text), |spelling| found.push(spelling.term));
+        }
+
+        let mut terms = Vec::from_iter(found.iter());
+        terms.sort_unstable();
+        terms.dedup();
+
+        // A table of numbers repeats its spellings so often that only the distinct ones may stay.
+        let letters = String::with_capacity(terms.iter().map(|term| term.len()).sum());
+        let mut distinct = Self { letters, ranges: Vec::with_capacity(terms.len()) };
+        terms.into_iter().for_each(|term| distinct.push(term));
+        distinct
+    }
+
+    fn push(&mut self, term: &str) {
+        self.ranges.push(self.letters.len()..self.letters.len() + term.len());
+        self.letters.push_str(term);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.ranges.iter().map(|range| &self.letters[range.clone()])
+    }
+
+    /// Returns true if `start` matches one of them.
+    pub(crate) fn has(&self, start: &Start) -> bool {
+        let term = |range: &Range<usize>| &self.letters[range.clone()];
+        let first = self.ranges.partition_point(|range| term(range) < start.0.as_str());
+        self.ranges.get(first).is_some_and(|range| start.is_match(term(range)))
+    }
 }
 
 /// A spelling that a query asks for.
@@ -165,10 +208,19 @@ impl Start {
     /// Returns the first and the last spelling that it matches.
     pub(crate) fn matches(&self) -> RangeInclusive<String> {
         let mut last = self.0.clone();
-        if self.0.chars().count() >= START_CHARS_MIN {
+        if self.is_prefix() {
             last.push(char::MAX);
         }
         self.0.clone()..=last
+    }
+
+    /// Returns true for a spelling within [`Self::matches`].
+    fn is_match(&self, spelling: &str) -> bool {
+        spelling.strip_prefix(&self.0).is_some_and(|rest| rest.is_empty() || self.is_prefix())
+    }
+
+    fn is_prefix(&self) -> bool {
+        self.0.chars().count() >= START_CHARS_MIN
     }
 }
 
@@ -180,8 +232,8 @@ pub(crate) struct Wanted {
 }
 
 /// Returns the ways in which a document may spell a query's code.
-fn code_starts(text: &str, run: &[Piece]) -> Vec<String> {
-    let code = String::from_iter(run.iter().map(|piece| piece.spelled.as_str()));
+fn code_starts(text: &str, run: &[Piece<'_>]) -> Vec<String> {
+    let code = String::from_iter(run.iter().map(|piece| &*piece.spelled));
     if !is_phone_number(&code) {
         return vec![code];
     }
@@ -210,9 +262,9 @@ pub(crate) fn words_and_starts(text: &str) -> Vec<Wanted> {
             let Some(wanted) = wanted.iter_mut().find(|wanted| own.contains(&wanted.word)) else {
                 continue;
             };
-            let spellings = of_code.iter().chain([&piece.spelled]);
+            let spellings = of_code.iter().map(String::as_str).chain([&*piece.spelled]);
             for spelling in spellings.filter(|known| known.chars().count() <= SPELLING_CHARS_MAX) {
-                let start = Start(spelling.clone());
+                let start = Start(spelling.to_owned());
                 if !wanted.starts.contains(&start) {
                     wanted.starts.push(start);
                 }
@@ -225,22 +277,20 @@ pub(crate) fn words_and_starts(text: &str) -> Vec<Wanted> {
 /// Returns the words of `text` that a start matches, each with the position of its query word.
 pub(crate) fn find(text: &str, wanted: &[Wanted]) -> Vec<(Range<usize>, usize)> {
     let pieces = pieces(text);
-    let spellings = spellings(text, &pieces);
     let mut found = Vec::new();
-    for (position, word) in wanted.iter().enumerate() {
-        for start in &word.starts {
-            let matches = start.matches();
-            for spelling in spellings.iter().filter(|spelling| matches.contains(&spelling.term)) {
+    for_each_spelling(text, &pieces, |spelling| {
+        for (position, word) in wanted.iter().enumerate() {
+            for start in word.starts.iter().filter(|start| start.is_match(spelling.term)) {
                 let rest = &pieces[spelling.piece..];
                 found.push((covered(rest, spelling.skipped + start.0.len()), position));
             }
         }
-    }
+    });
     found
 }
 
 /// Returns the range of the first words whose spellings together have `bytes`.
-fn covered(pieces: &[Piece], mut bytes: usize) -> Range<usize> {
+fn covered(pieces: &[Piece<'_>], mut bytes: usize) -> Range<usize> {
     let mut range = pieces[0].range.clone();
     for piece in pieces {
         range.end = piece.range.end;
@@ -250,4 +300,17 @@ fn covered(pieces: &[Piece], mut bytes: usize) -> Range<usize> {
         bytes -= piece.spelled.len();
     }
     range
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_spellings_take_no_memory() {
+        let table = "1 ".repeat(10_000);
+        let spellings = Spellings::of(["", &table]);
+        assert_eq!(spellings.iter().count(), SPELLING_CHARS_MAX);
+        assert!(spellings.letters.capacity() < SPELLING_CHARS_MAX * SPELLING_CHARS_MAX);
+    }
 }
