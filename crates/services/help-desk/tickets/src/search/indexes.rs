@@ -344,8 +344,12 @@ async fn update<I: Indexer>(
     demand: Demand,
     purge: Option<oneshot::Sender<()>>,
 ) -> Result<View, Failure> {
-    let view = indexer.update(pool, records.clone(), demand).await?;
-    if let Some(purged) = purge.filter(|_| !view.is_outdated) {
+    // A long update can be the last user of a large snapshot. The indexer frees that on its own
+    // thread, because this one serves clients.
+    let purge = purge.map(|purged| (purged, records.clone()));
+    let view = indexer.update(pool, records, demand).await?;
+
+    if let Some((purged, records)) = purge.filter(|_| !view.is_outdated) {
         match indexer.purge(pool, records).await {
             Ok(()) => purged.send(()).unwrap_or_default(),
             Err(Failure::Damaged) => return Err(Failure::Damaged),
@@ -427,6 +431,10 @@ async fn run<I: Indexer>(
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
+    use records::{ReadError, Row, Table};
+
     use super::*;
 
     /// Catches up once, and then stays behind.
@@ -444,6 +452,59 @@ mod tests {
         }
 
         fn discard(self) {}
+    }
+
+    struct EmptyTable;
+
+    impl Table for EmptyTable {
+        fn revision(&self) -> u64 {
+            0
+        }
+
+        fn get(&self, _: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+            Ok(None)
+        }
+
+        fn range(&self, _: Range<&[u8]>, _: bool, _: usize) -> Result<Vec<Row>, ReadError> {
+            Ok(Vec::new())
+        }
+    }
+
+    /// Drops its snapshot, and counts the users that the snapshot's table then has.
+    struct CountsUsers {
+        table: Weak<EmptyTable>,
+        users: Option<usize>,
+    }
+
+    #[dyn_async::dyn_async]
+    impl Indexer for CountsUsers {
+        async fn update(
+            &mut self,
+            _: &Compute,
+            records: Records,
+            _: Demand,
+        ) -> Result<View, Failure> {
+            drop(records);
+            self.users = Some(self.table.strong_count());
+            Err(Failure::Behind)
+        }
+
+        async fn purge(&mut self, _: &Compute, _: Records) -> Result<(), Failure> {
+            Ok(())
+        }
+
+        fn discard(self) {}
+    }
+
+    #[tokio::test]
+    async fn task_leaves_freeing_a_snapshot_to_the_indexer() {
+        let table = Arc::new(EmptyTable);
+        let mut indexer = CountsUsers { table: Arc::downgrade(&table), users: None };
+        let mut records = Records::default();
+        records.set_table(table).unwrap();
+
+        drop(update(&mut indexer, &Compute::inline(), records, Demand::Commit, None).await);
+        assert_eq!(indexer.users, Some(0));
     }
 
     #[tokio::test(start_paused = true)]
