@@ -496,7 +496,7 @@ mod tests {
         fn discard(self) {}
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn task_leaves_freeing_a_snapshot_to_the_indexer() {
         let table = Arc::new(EmptyTable);
         let mut indexer = CountsUsers { table: Arc::downgrade(&table), users: None };
