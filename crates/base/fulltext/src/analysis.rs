@@ -91,7 +91,7 @@ impl Analyzer {
             return visit(known);
         }
 
-        // The common words are soon back.
+        // Forgetting all stems costs little, because the next texts add the common words again.
         if self.stems.len() >= STEMS_MAX {
             self.stems.clear();
         }

@@ -474,7 +474,7 @@ impl Writer {
     }
 }
 
-/// Tantivy clones it for each segment that it writes.
+/// Tantivy clones the tokenizer for each segment, so its remembered stems last for one segment.
 #[derive(Clone, Default)]
 struct WordTokenizer {
     analyzer: Analyzer,

@@ -159,9 +159,9 @@ fn for_each_spelling(text: &str, pieces: &[Piece<'_>], mut visit: impl FnMut(Spe
 /// The distinct spellings of a document.
 #[derive(Default)]
 pub(crate) struct Spellings {
-    /// All of them in a row, because a document has hundreds.
+    /// The spellings, concatenated to save an allocation for each.
     letters: String,
-    /// The place of each in `letters`, in the order of the spellings.
+    /// The range of each spelling in `letters`, sorted by spelling.
     ranges: Vec<Range<usize>>,
 }
 
@@ -176,7 +176,7 @@ impl Spellings {
         terms.sort_unstable();
         terms.dedup();
 
-        // A table of numbers repeats its spellings so often that only the distinct ones may stay.
+        // Copy the distinct spellings, because the duplicates in a table of numbers can take megabytes.
         let letters = String::with_capacity(terms.iter().map(|term| term.len()).sum());
         let mut distinct = Self { letters, ranges: Vec::with_capacity(terms.len()) };
         terms.into_iter().for_each(|term| distinct.push(term));
@@ -219,6 +219,7 @@ impl Start {
         spelling.strip_prefix(&self.0).is_some_and(|rest| rest.is_empty() || self.is_prefix())
     }
 
+    /// Returns true if it is long enough to match longer spellings too.
     fn is_prefix(&self) -> bool {
         self.0.chars().count() >= START_CHARS_MIN
     }
@@ -307,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_spellings_take_no_memory() {
+    fn repeated_spellings_are_stored_once() {
         let table = "1 ".repeat(10_000);
         let spellings = Spellings::of(["", &table]);
         assert_eq!(spellings.iter().count(), SPELLING_CHARS_MAX);
