@@ -8,7 +8,7 @@
 name: antiphon
 
 x-node: &node
-  image: ${ANTIPHON_IMAGE:-antiphon:0.3.0}
+  image: ${ANTIPHON_IMAGE:-antiphon:0.4.0}
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

@@ -8,7 +8,7 @@
 set -euo pipefail
 
 secrets=$(dirname "$0")/secrets
-[ $# -gt 0 ] || set -- docker run --rm "${ANTIPHON_IMAGE:-antiphon:0.3.0}"
+[ $# -gt 0 ] || set -- docker run --rm "${ANTIPHON_IMAGE:-antiphon:0.4.0}"
 
 if [ -e "$secrets/bootstrap.toml" ]; then
     echo "error: $secrets/bootstrap.toml already exists" >&2

@@ -2,7 +2,7 @@
 # The build context is a directory that stage.sh has prepared:
 #
 #   deploy/docker/stage.sh target/dist-packages/antiphon target/image
-#   docker build --tag antiphon:0.3.0 target/image
+#   docker build --tag antiphon:0.4.0 target/image
 FROM scratch
 
 LABEL org.opencontainers.image.title="Antiphon" \
