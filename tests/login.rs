@@ -111,7 +111,9 @@ async fn login_saves_a_private_context_that_later_commands_use(addr: &str) -> an
     refused.ensure_stderr("try: antiphon login")?;
 
     let login = format!("login --addr {addr} --context lab --user admin --password-stdin");
-    succeed(&login, "dev\n").await?;
+    let signed_in = run(home, &login, "dev\n").await?;
+    ensure!(signed_in.code == Some(0), "{signed_in:?}");
+    ensure!(signed_in.stderr.contains(&format!("{addr}; the current context")), "{signed_in:?}");
     let file = home.join("antiphon/contexts.toml");
     ensure!(file.metadata()?.permissions().mode() & 0o777 == 0o600);
     let saved: toml::Table = std::fs::read_to_string(&file)?.parse()?;

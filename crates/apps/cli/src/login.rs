@@ -42,13 +42,14 @@ pub async fn login(mut args: LoginArgs) -> Result<Exit, CliError> {
     };
     context.user.clone_from(&session.principal.name);
     context.token = Some(session.token);
+    let address = context.addresses_for(&args.nodes.addr).into_iter().next().unwrap_or_default();
     // Another command may have changed the file while this one was waiting for the user.
     let mut saved = Contexts::load()?;
     saved.contexts.insert(name.clone(), context);
     saved.current = Some(name.clone());
     saved.save()?;
     let (user, role) = (&session.principal.name, enum_label(session.principal.role()));
-    eprintln!("signed in as {user} ({role}); the current context is {name}");
+    eprintln!("signed in as {user} ({role}) at {address}; the current context is {name}");
     crate::cluster::address::learn_sites(&AddrArgs {
         context: Some(name),
         token: None,

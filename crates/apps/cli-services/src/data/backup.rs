@@ -220,7 +220,7 @@ async fn configure(conn: &CliConnection, args: ConfigureArgs) -> Result<(), CliE
 /// Says what a restore needs. The cluster has its own copy of the key, so nothing that it reports
 /// shows that the operator has one.
 fn remind_of_recovery_key(key_id: &str) {
-    eprintln!("a restore needs the recovery key {key_id}, so keep it outside the cluster");
+    eprintln!("a restore needs the recovery key (ID {key_id}), so keep it outside the cluster");
     eprintln!("to test your copy: antiphon backup verify --from URL --recovery-key-file FILE");
     eprintln!("if you have none: antiphon backup rotate-key, and then make a new backup");
 }
