@@ -24,8 +24,6 @@ pub(crate) const LEASE_MS: u64 = 3 * CHANGE_TIMEOUT.as_millis() as u64;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a change that a conversation may follow at once waits for its pointers in other cells.
 const POINTER_WAIT: Duration = Duration::from_secs(1);
-/// How long a client's edit waits for them. That is enough for a cell nearby, and for no distant one.
-const EDIT_POINTER_WAIT: Duration = Duration::from_millis(80);
 /// How long a pointer update waits for a cell to return.
 pub(crate) const UPDATE_RETENTION_MS: u64 = 7 * DAY_MS;
 
@@ -200,7 +198,7 @@ impl Customers {
         };
         let write = self.context.store.write(call, cell, request_id, checked);
         let response = within_lease(write).await?;
-        self.settle_edit(&target).await;
+        self.settle(&target).await;
         Ok(response)
     }
 
@@ -208,11 +206,6 @@ impl Customers {
     /// conversation sees them.
     pub(crate) async fn settle(&self, id: &str) {
         drop(timeout(POINTER_WAIT, Box::pin(self.update_pointers_elsewhere(id))).await);
-    }
-
-    /// Like [`Self::settle`], for a client who should not wait for a distant cell.
-    pub(crate) async fn settle_edit(&self, id: &str) {
-        drop(timeout(EDIT_POINTER_WAIT, self.settle(id)).await);
     }
 
     async fn update_pointers_elsewhere(&self, id: &str) -> Result<(), Refusal> {

@@ -142,7 +142,7 @@ async fn create(
         Some(earlier) => earlier,
         None => insert(service, request, call).await?,
     };
-    service.settle_edit(&created.id).await;
+    service.settle(&created.id).await;
     let customer = service.written(&created.id, call).await?;
     Ok(v1::CreateCustomerResponse { customer_id: created.id, customer })
 }

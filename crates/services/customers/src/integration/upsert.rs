@@ -204,7 +204,7 @@ async fn upsert(
         Some(earlier) => earlier,
         None => validate(service, request, call).await?.execute().await?,
     };
-    service.settle_edit(&written.id).await;
+    service.settle(&written.id).await;
     Ok(v1::UpsertCustomerResponse {
         customer: service.written(&written.id, call).await?,
         created: written.number == CREATED,
