@@ -11,15 +11,31 @@ use flate2::read::GzDecoder;
 use crate::support::machine::{Machine, Node};
 use crate::support::{data, wait_until};
 
-/// The builds that have golden files, oldest first.
-const RELEASES: [&str; 2] = ["0.3.0", "0.3.0-c911ee51"];
+/// A build that has golden files.
+struct Release {
+    name: &'static str,
+    /// The content of its file `format`.
+    format: &'static str,
+    /// What it has stored in addition to [`RECORDS`].
+    records: &'static [Printed],
+}
+
+/// A command, and texts that it prints.
+type Printed = (&'static str, &'static [&'static str]);
+
+/// Oldest first.
+const RELEASES: [Release; 3] = [
+    Release { name: "0.3.0", format: "10 0.3.0", records: &[] },
+    Release { name: "0.3.0-c911ee51", format: "10 0.3.0", records: &[] },
+    Release { name: "0.4.0", format: "11 0.4.0", records: CATEGORIES },
+];
 /// The content of the file `format` once the newest format is finalized.
 const NEWEST_FORMAT: &str = "11 0.4.0";
 /// Keeps the files for as long as possible, because they age while they are in the repository.
 const LONGEST_RETENTION: &str = "--set storage.journal_retention_days=3650";
 
-/// Commands, and what they print for the records that the services stored.
-const RECORDS: &[(&str, &[&str])] = &[
+/// The records that the services of every release have stored.
+const RECORDS: &[Printed] = &[
     ("routing show", &["[queue.golden]", "李伟"]),
     ("user list", &["maria", "sam"]),
     ("secret list", &["crm-signing-key"]),
@@ -36,6 +52,17 @@ const RECORDS: &[(&str, &[&str])] = &[
     ("api ListPlaybooks", &["storm", "Bad weather"]),
     ("settings get attachments", &[" 20971520\n"]),
     ("audit list --limit 1000", &["CreateApiKey"]),
+];
+
+/// A ticket with a custom field and an organization, and what uses those.
+const CATEGORIES: &[Printed] = &[
+    ("api ListOrganizations", &["Teehaus Nord", "teehaus.example"]),
+    ("api GetCustomer external_id=1001", &["Jo Weber", "Teehaus Nord"]),
+    ("api ListTickets view_id=all --output json", &["Wasserkocher", "Teehaus Nord", "Kettles"]),
+    ("api ListTicketViews --output json", &["All kettles", "CONDITION_FIELD_CUSTOM"]),
+    ("settings get tickets", &["matching.all.0.values"]),
+    ("report --by organization --from 2027-01-08 --to 2027-01-10", &["Teehaus Nord"]),
+    ("report --by field --field product --from 2027-01-08 --to 2027-01-10", &["kettle"]),
 ];
 
 /// Returns a machine whose working directory holds the golden files of a release.
@@ -57,9 +84,13 @@ async fn serve(machine: &Machine) -> anyhow::Result<Node<'_>> {
 }
 
 /// Checks what both the data directory and the backups contain.
-async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()> {
+async fn check_content(
+    release: &Release,
+    machine: &Machine,
+    node: &Node<'_>,
+) -> anyhow::Result<()> {
     node.succeed("verify").await?;
-    for (line, texts) in RECORDS {
+    for (line, texts) in RECORDS.iter().chain(release.records) {
         node.ensure_prints(line, texts).await?;
     }
     node.ensure_login("maria", "correct horse battery staple").await?;
@@ -121,8 +152,16 @@ async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result
 
 /// Checks that the node has kept the old format, so that it could still be rolled back, and that its
 /// content is the same after finalizing.
-async fn check_finalizing(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()> {
-    ensure!(saved(machine, "data/format")? == "10 0.3.0");
+async fn check_finalizing(
+    release: &Release,
+    machine: &Machine,
+    node: &Node<'_>,
+) -> anyhow::Result<()> {
+    ensure!(saved(machine, "data/format")? == release.format);
+    if release.format == NEWEST_FORMAT {
+        return node.ensure_prints("cluster upgrade status", &["nothing to finalize"]).await;
+    }
+
     wait_until("the node to report its release", || async {
         let texts = ["uses data format 10", "every node is upgraded"];
         node.ensure_prints("cluster upgrade status", &texts).await.is_ok()
@@ -131,7 +170,7 @@ async fn check_finalizing(machine: &Machine, node: &Node<'_>) -> anyhow::Result<
 
     node.succeed("cluster upgrade finalize --yes").await?;
     wait_for_newest_format(machine).await?;
-    check_content(machine, node).await
+    check_content(release, machine, node).await
 }
 
 async fn wait_for_newest_format(machine: &Machine) -> anyhow::Result<()> {
@@ -141,28 +180,28 @@ async fn wait_for_newest_format(machine: &Machine) -> anyhow::Result<()> {
     .await
 }
 
-async fn check_data_directory(release: &str) -> anyhow::Result<()> {
-    let machine = unpack(release)?;
+async fn check_data_directory(release: &Release) -> anyhow::Result<()> {
+    let machine = unpack(release.name)?;
     let verified = machine.succeed("verify --data data").await?;
     ensure!(verified.contains("2 segments"), "no journal: {verified}");
     let node = serve(&machine).await?;
-    check_content(&machine, &node).await?;
+    check_content(release, &machine, &node).await?;
     let show = format!("conversation show {}", saved(&machine, "open-id")?);
     wait_until("the spooled message to be delivered", || async {
         let shown = node.ensure_prints(&show, &["Sind Sie noch da?"]);
         shown.await.is_ok()
     })
     .await?;
-    check_finalizing(&machine, &node).await?;
-    if RELEASES.last() == Some(&release) {
+    check_finalizing(release, &machine, &node).await?;
+    if RELEASES.last().is_some_and(|last| last.name == release.name) {
         check_search_index(&machine, node).await
     } else {
         Ok(())
     }
 }
 
-async fn check_backup(release: &str, directory: &str) -> anyhow::Result<()> {
-    let machine = unpack(release)?;
+async fn check_backup(release: &Release, directory: &str) -> anyhow::Result<()> {
+    let machine = unpack(release.name)?;
     fs::remove_dir_all(machine.path("data"))?;
     let source = format!("--from {directory} --recovery-key-file recovery-key");
     machine.succeed(&format!("backup verify {source}")).await?;
@@ -171,8 +210,8 @@ async fn check_backup(release: &str, directory: &str) -> anyhow::Result<()> {
     machine.succeed(&restore).await?;
     let node = serve(&machine).await?;
     node.succeed("backup resume --yes").await?;
-    check_content(&machine, &node).await?;
-    check_finalizing(&machine, &node).await
+    check_content(release, &machine, &node).await?;
+    check_finalizing(release, &machine, &node).await
 }
 
 #[tokio::test]
@@ -201,18 +240,18 @@ async fn new_cluster_and_its_restored_backup_have_the_newest_format() -> anyhow:
 
 #[tokio::test]
 async fn data_directory_of_every_release_is_served() -> anyhow::Result<()> {
-    for release in RELEASES {
-        check_data_directory(release).await.context(release)?;
+    for release in &RELEASES {
+        check_data_directory(release).await.context(release.name)?;
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn backups_of_every_release_are_restored() -> anyhow::Result<()> {
-    for release in RELEASES {
+    for release in &RELEASES {
         for directory in ["backup-encrypted", "backup-plain"] {
             let checked = check_backup(release, directory).await;
-            checked.with_context(|| format!("{directory} of {release}"))?;
+            checked.with_context(|| format!("{directory} of {}", release.name))?;
         }
     }
     Ok(())

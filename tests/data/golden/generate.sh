@@ -80,6 +80,24 @@ add_records() {
     "$antiphon" api ResolveIncident incident_id="$incident"
 }
 
+# Stores a ticket with a custom field and an organization, which a view, an SLA policy and the reports use.
+add_categorized_ticket() {
+    local condition='{"all": [{"field": "CONDITION_FIELD_CUSTOM", "key": "product", "comparison": "COMPARISON_IS",
+        "values": ["kettle"]}]}'
+    api tickets.v1.TicketService/SetTicketSettings '"settings": {
+        "types": [{"key": "question", "name": "Question"}], "currency": "EUR",
+        "fields": [{"key": "product", "name": "Product", "kind": "FIELD_KIND_CHOICE", "options": ["kettle", "cup"]}],
+        "slaPolicies": [{"name": "Kettles", "firstResponseMinutes": 60, "conditions": {"matching": '"$condition"'}}]}'
+    api tickets.v1.TicketService/SaveTicketView '"view": {"name": "All kettles", "shared": true,
+        "filter": {"conditions": {"matching": '"$condition"'}}}'
+
+    "$antiphon" api CreateOrganization organization.name='Teehaus Nord' organization.domains=teehaus.example
+    "$antiphon" api UpsertCustomer external_id=1001 changes.name='Jo Weber' changes.organization='Teehaus Nord' \
+        identities.0.account=golden identities.0.address=jo@teehaus.example
+    "$antiphon" api CreateTicket subject=Wasserkocher account=golden customer=jo@teehaus.example \
+        changes.fields.product=kettle
+}
+
 replay_dialogues() {
     head -n 2 "$here/../dialogues-en.jsonl" >dialogues.jsonl
     "$antiphon" replay dialogues.jsonl --yes
@@ -153,6 +171,7 @@ isolate_and_stop() {
 
 configure_routing
 add_records
+add_categorized_ticket
 add_ended_conversations
 sleep 600
 await_cluster is_archived
