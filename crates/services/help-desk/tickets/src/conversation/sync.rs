@@ -28,11 +28,11 @@ use proto_api::v1::{
 
 use crate::conversation::copy::{Batch, Piece, copy, is_proven_request, is_started_by_staff};
 use crate::conversation::jobs::RETRY;
-use crate::conversation::threads::Located;
+use crate::conversation::threads::{JOIN_WINDOW_MS, Located};
 use crate::edit::bulk::CONCURRENT_UPDATES;
 use crate::edit::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
-use crate::model::entities::{cause_key, customer_key, envelope_id};
+use crate::model::entities::{cause_key, customer_key, envelope_id, tickets_of};
 use crate::model::policy::TICKET_THREAD;
 use crate::model::start::DEFAULT_SUBJECT;
 use crate::model::state::TicketState;
@@ -42,6 +42,8 @@ use crate::{Shared, Tickets};
 
 /// The number of envelopes that one batch reads.
 const ENVELOPES_MAX: usize = 32;
+/// The number of a customer's tickets that are examined for a repeated message. Open ones come first.
+const DESTINATIONS_MAX: u32 = 50;
 
 /// Returns the task that an event calls for, if any. Messages between two connected people call for
 /// none.
@@ -502,25 +504,66 @@ impl Tickets {
         Ok(opened.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// Returns true if a ticket has an entry for a piece's message.
-    async fn has_entry(&self, cell: u32, ticket_id: &str, piece: &Piece) -> Result<bool, Refusal> {
+    /// Returns true if one of these tickets has an entry for a piece's message.
+    async fn has_entry(
+        &self,
+        cell: u32,
+        ticket_ids: &[String],
+        piece: &Piece,
+    ) -> Result<bool, Refusal> {
         let Some((sender, message_id)) = piece.origin() else {
             return Ok(false);
         };
-        let earlier = self.message(cell, ticket_id, sender, message_id).await?;
         let text = &piece.content.entry().text;
-        let earlier = earlier.and_then(|earlier| earlier.entry);
-        // A repeat of a redacted message would bring its secret back.
-        Ok(earlier.is_some_and(|earlier| earlier.text == *text || earlier.redactions > 0))
+        for ticket_id in ticket_ids {
+            let earlier = self.message(cell, ticket_id, sender, message_id).await?;
+            let earlier = earlier.and_then(|earlier| earlier.entry);
+            // A repeat of a redacted message would bring its secret back.
+            if earlier.is_some_and(|earlier| earlier.text == *text || earlier.redactions > 0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    /// Marks the messages that a ticket already has. The engine recognizes a retry only from the same
-    /// author in the same thread. That misses the redelivery of a spooled message, and a reply that
-    /// one attempt wrote as the conversation's agent and another next to its agent.
-    async fn find_repeats(&self, position: &mut Position, ticket_id: &str) -> Result<(), Refusal> {
+    /// Returns the IDs of the tickets that can already have a message for `ticket`, starting with its own.
+    /// On a messenger, a redelivery goes to the customer's latest ticket, which a split can have changed.
+    async fn earlier_destinations(
+        &self,
+        cell: u32,
+        ticket: &Ticket,
+        channel: Option<&ChannelInfo>,
+    ) -> Result<Vec<String>, Refusal> {
+        let mut ids = vec![ticket.ticket_id.clone()];
+        if channel.is_none_or(|channel| channel.is_email) {
+            return Ok(ids);
+        }
+
+        let scan = Scan { limit: DESTINATIONS_MAX, ..tickets_of(&ticket.identity()) };
+        let now_ms = self.context.now_ms();
+        for found in self.context.store.scan::<TicketRecord>(cell, scan).await?.items {
+            let other = found.value.ticket();
+            let is_recent = now_ms <= other.updated_wall_ms + JOIN_WINDOW_MS;
+            if is_recent && other.ticket_id != ticket.ticket_id {
+                ids.push(other.ticket_id.clone());
+            }
+        }
+        Ok(ids)
+    }
+
+    /// Marks the messages that one of these tickets already has. The engine recognizes a retry only from
+    /// the same author in the same thread. That misses the redelivery of a spooled message, and a reply
+    /// that one attempt wrote as the conversation's agent and another next to its agent.
+    async fn find_repeats(
+        &self,
+        position: &mut Position,
+        ticket_ids: &[String],
+    ) -> Result<(), Refusal> {
         let mut lookups = Vec::new();
         for piece in &position.batch.pieces {
-            lookups.push(self.has_entry(position.cell, ticket_id, piece));
+            // Staff choose the ticket of a reply, and may send the same one to several.
+            let ids = if piece.is_from_customer() { ticket_ids } else { &ticket_ids[..1] };
+            lookups.push(self.has_entry(position.cell, ids, piece));
         }
         let copied: Vec<bool> =
             stream::iter(lookups).buffered(CONCURRENT_UPDATES).try_collect().await?;
@@ -623,7 +666,9 @@ impl Tickets {
         };
         let ticket_id = record.id();
         if existing.is_some() && position.batch.conversation.asynchronous {
-            self.find_repeats(&mut position, &ticket_id).await?;
+            let ids = self.earlier_destinations(position.cell, record.ticket(), channel.as_ref());
+            let ids = Box::pin(ids).await?;
+            self.find_repeats(&mut position, &ids).await?;
         }
         self.complete_pieces(&mut position, &record, &mut writes).await?;
         let proven = Box::pin(self.after_first_proof(existing.as_ref(), &position.batch)).await;

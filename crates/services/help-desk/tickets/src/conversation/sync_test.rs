@@ -324,6 +324,35 @@ async fn redelivery_in_a_later_conversation_adds_and_reopens_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn redelivery_after_a_split_adds_nothing_to_the_other_ticket() {
+    let fixture = Fixture::start();
+    let spooled = message(MESSENGER, "Hello?");
+    let conversation = fixture.engine.open_in(1, &spooled);
+    fixture.pass(0).await;
+    let id = fixture.ticket_of(&conversation).await;
+    let thread = format!("ticket:{id}");
+    fixture.engine.open_in(2, &OpenRequest { thread, ..message(MESSENGER, "Also-this") });
+    fixture.pass(0).await;
+
+    let entries = fixture.read("root", &id).await.unwrap().entries;
+    let sequence = entries.iter().find(|entry| entry.text == "Also-this").unwrap().sequence;
+    let request = SplitTicketRequest { ticket_id: id, sequence, ..Default::default() };
+    let split = fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id;
+    fixture.pass(0).await;
+
+    let thread = format!("ticket:{split}");
+    fixture.engine.open_in(2, &OpenRequest { thread: thread.clone(), ..spooled });
+    fixture.pass(0).await;
+    assert_eq!(fixture.texts(&split).await, ["Also-this"]);
+
+    // The same words are a new message if they have another ID.
+    let request_id = "again".to_owned();
+    fixture.engine.open_in(2, &OpenRequest { thread, request_id, ..message(MESSENGER, "Hello?") });
+    fixture.pass(0).await;
+    assert_eq!(fixture.texts(&split).await, ["Also-this", "Hello?"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn conversation_follows_the_assignee_and_the_queue() {
     let fixture = Fixture::start();
     let (conversation, id) = ask(&fixture, MESSENGER).await;

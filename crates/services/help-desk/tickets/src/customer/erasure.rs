@@ -19,8 +19,8 @@ use crate::customer::export::{INTERNAL_ENTRY, INTERNAL_TICKET};
 use crate::customer::single_requests::stand_in_for;
 use crate::edit::events::TicketEvent;
 use crate::model::entities::{
-    Dimension, customer_key, envelope_id, owner_key, parts, received_keys, recipient_key,
-    sender_key,
+    customer_key, envelope_id, owner_key, parts, received_keys, recipient_key, sender_key,
+    tickets_of,
 };
 use crate::stored::{
     DraftRecord, EntryRecord, EnvelopeRecord, Followers, Job, LatestTicket, MergeCursor,
@@ -31,11 +31,6 @@ use crate::stored::{
 const ERASED_PER_COMMIT: u32 = 100;
 /// The tickets that an erasure deletes concurrently. Each takes a round trip between sites.
 const ERASED_AT_ONCE: u32 = 128;
-
-pub(crate) fn tickets_of(identity: &Address) -> Scan {
-    let prefix = Dimension::Customer(&customer_key(identity)).prefix();
-    Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix)
-}
 
 pub(crate) fn envelopes_of(subject: &DataSubject) -> Scan {
     Scan::prefix(EnvelopeRecord::KIND, Order::Id, &envelope_id(&subject.identity, ""))

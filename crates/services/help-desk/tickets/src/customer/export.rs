@@ -7,8 +7,8 @@ use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 
 use crate::Tickets;
-use crate::customer::erasure::{copies_of, envelopes_of, tickets_of};
-use crate::model::entities::{customer_key, parts};
+use crate::customer::erasure::{copies_of, envelopes_of};
+use crate::model::entities::{customer_key, parts, tickets_of};
 use crate::model::policy::label;
 use crate::stored::{EntryRecord, EnvelopeRecord, ReplyAddress, TicketRecord};
 use crate::v1::{Mailbox, SenderWarning, TicketChannel, TicketEntry, TicketSource};

@@ -10,9 +10,8 @@ use kit::{Address, AddressHolder, AddressUse, Entity as _, Scan, Transaction, co
 use proto_api::v1::Refusal;
 
 use crate::Tickets;
-use crate::customer::erasure::tickets_of;
 use crate::customer::single_requests::stand_in_for;
-use crate::model::entities::{received_keys, sender_key};
+use crate::model::entities::{received_keys, sender_key, tickets_of};
 use crate::stored::{EntryRecord, ReplyAddress, TicketRecord};
 use crate::v1::{CustomerEmail, Reach};
 

@@ -6,9 +6,9 @@ use kit::{Address, Stored, contended};
 use proto_api::v1::Refusal;
 
 use crate::conditions::normalize;
-use crate::customer::erasure::tickets_of;
 use crate::edit::events::TicketEvent;
 use crate::edit::{Actor, Edit};
+use crate::model::entities::tickets_of;
 use crate::rules::schedule::LIST_ID;
 use crate::stored::{MacrosRecord, RulesRecord, TicketRecord};
 use crate::v1::{ConditionField, RuleConditions, TicketStatus};

@@ -251,6 +251,12 @@ pub fn external_key(external_id: &str) -> String {
     format!("n{}", policy::hash(&[external_id]))
 }
 
+/// Returns a scan of an identity's tickets, in the order of their statuses.
+pub(crate) fn tickets_of(identity: &Address) -> Scan {
+    let prefix = Dimension::Customer(&customer_key(identity)).prefix();
+    Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix)
+}
+
 /// Returns the ID of the envelope of a customer's message.
 pub fn envelope_id(customer: &Address, message_id: &str) -> String {
     format!("{}/{message_id}", customer_key(customer))
