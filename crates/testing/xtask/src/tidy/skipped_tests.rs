@@ -2,11 +2,12 @@
 //!
 //! A library without tests sets `test = false` or `doctest = false`, which saves compiling it again.
 //! The setting must go when the first test arrives. A test target with `test = false` must be named
-//! in the gate.
+//! in the gate or in a part of `.ci/full`.
 
 use toml::{Table, Value};
 
 use crate::finding::Finding;
+use crate::tidy::suites::PARTS;
 use crate::tree::{TextFile, Tree};
 
 /// The crate of the ACD state machine.
@@ -63,7 +64,9 @@ fn check_test_targets(tree: &Tree, manifest: &Table, findings: &mut Vec<Finding>
     for target in targets.filter(|target| is_disabled(target, "test")) {
         let name = target.get("name").and_then(Value::as_str).unwrap_or_default();
         let argument = format!("--test {name}");
-        if !tree.file(GATE).is_some_and(|gate| gate.text.contains(&argument)) {
+        let runs_it =
+            |path: &str| tree.file(path).is_some_and(|file| file.text.contains(&argument));
+        if !runs_it(GATE) && !runs_it(PARTS) {
             let text = format!("a test never runs: add a step with `cargo test {argument}`");
             findings.push(Finding::for_file(GATE, RULE, text));
         }
@@ -116,9 +119,10 @@ mod tests {
     }
 
     #[test]
-    fn test_target_that_cargo_skips_must_be_in_the_gate() {
+    fn test_target_that_cargo_skips_must_be_in_a_ci_script() {
         let manifest = "[[test]]\nname = 'slow'\ntest = false";
         assert!(is_reported(manifest, GATE, "cargo test\n"));
         assert!(!is_reported(manifest, GATE, "cargo test --test slow\n"));
+        assert!(!is_reported(manifest, PARTS, "cargo test --test slow\n"));
     }
 }
