@@ -10,8 +10,10 @@ use tokio::time::{Instant, sleep};
 use workload::admin::{AGENT_PASSWORD, Admin, items};
 
 use super::log::Log;
-use super::verdict::WORK_GRACE;
 
+/// How long a node may answer reads after a revocation that it has missed. It asks its peers how far they
+/// are every 10 s, and may then lag for 30 s. The rest allows for the intervals of its checks and of ours.
+const NOTICE_GRACE: Duration = Duration::from_secs(45);
 /// The pause between two rounds of calls.
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long the calls go on once every node must refuse them.
@@ -64,7 +66,7 @@ impl Dismissal {
         self.log.note(format!("the admin is disabled: {disabled}; the key is revoked: {revoked}"));
 
         // A node may answer reads until it knows that it is behind. It must refuse a change at once.
-        let noticed_at = Instant::now() + WORK_GRACE;
+        let noticed_at = Instant::now() + NOTICE_GRACE;
         while Instant::now() < noticed_at {
             self.add_accomplices().await;
             sleep(PAUSE).await;

@@ -8,8 +8,8 @@ use super::log::{Answer, Attempt, Claim, Observations, Task};
 
 /// The time within which the status must name a fault, and a node with a hung disk must not be ready.
 pub(crate) const FAULT_GRACE: Duration = Duration::from_secs(30);
-/// How long a node may stay ready without work, or trust credentials while it is behind. It waits for
-/// 30 s, and the rest allows for the intervals of its checks and of ours.
+/// How long a node may stay ready without work. It waits for 30 s, and the rest allows for the
+/// intervals of its checks and of ours.
 pub(crate) const WORK_GRACE: Duration = Duration::from_secs(35);
 /// The words between the two nodes' names with which the status reports a broken direction.
 const CANNOT_CONNECT: &str = "cannot connect to";
