@@ -94,7 +94,7 @@ PATH=$PATH:$cache/llama/bin
 command -v llama-server >/dev/null ||
     micromamba create --yes --quiet --prefix "$cache/llama" --channel conda-forge 'llama.cpp=*=cpu*'
 python3 -m venv "$cache/venv"
-"$cache/venv/bin/pip" install --quiet gguf==0.19.0 huggingface_hub numpy mcp==2.4.1
+"$cache/venv/bin/pip" install --quiet gguf==0.19.0 huggingface_hub==1.33.0 numpy mcp==2.4.1
 if [[ $here/convert.py -nt $cache/chat.gguf || $here/convert.py -nt $cache/embeddings.gguf ]]; then
     HF_HUB_CACHE=$cache/hub "$cache/venv/bin/python" -B "$here/convert.py" "$cache"
 fi

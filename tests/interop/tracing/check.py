@@ -125,7 +125,8 @@ async def follow_mail(session):
     await accept_offer(session)
     arrived = await log_line(message_id_hash=hashlib.sha256(MESSAGE_ID.encode()).hexdigest()[:16], outcome="accepted")
     joined = await log_line(message="conversation has a ticket", conversation=arrived["fields"]["conversation"])
-    to_ticket = ["receive message", "handle Open", "worker tickets", "timer ticket_wake", "commit"]
+    # The workers' writes for one conversation can share a log entry, which keeps the span of only one of them.
+    to_ticket = ["receive message", "handle Open", "timer ticket_wake", "commit"]
     await assert_traced([*to_ticket, "handle RouteConversation", "push offer", "deliver"], trace_of(arrived))
     return joined["fields"]["ticket"]
 
