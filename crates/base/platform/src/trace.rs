@@ -74,7 +74,9 @@ fn with_current<F: Future>(
 ) -> impl Future<Output = F::Output> + use<F> {
     let log_span = match &inner {
         Some((_, trace)) if current().is_none_or(|outer| outer.id != trace.id) => trace.log_span(),
-        _ => tracing::Span::none(),
+        // The caller's span has the ID already, but `work` may move to a task of its own.
+        Some(_) => tracing::Span::current(),
+        None => tracing::Span::none(),
     };
     CURRENT.scope(inner, work).instrument(log_span)
 }

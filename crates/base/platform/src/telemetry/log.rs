@@ -182,6 +182,7 @@ mod tests {
     use std::io;
     use std::sync::Arc;
 
+    use futures::FutureExt as _;
     use parking_lot::Mutex;
 
     use super::*;
@@ -290,6 +291,24 @@ mod tests {
         });
         assert_eq!(lines[0]["spans"][0]["trace_id"], format!("{:032x}", 0xab));
         assert_eq!(lines[0]["node"], "fra-n1");
+    }
+
+    #[test]
+    fn work_that_leaves_its_traced_task_logs_the_trace_id_once() {
+        let trace = crate::trace::TraceContext { id: 0xab, span: 7 };
+        let work = || crate::trace::in_span(None, async { tracing::error!("broken") });
+        let lines = capture_lines("error", context("fra-n1"), || {
+            let caller = async {
+                work().await;
+                Some(work())
+            };
+            let traced = crate::trace::Tracer::default().in_trace(Some(trace), caller);
+            traced.now_or_never().flatten().unwrap().now_or_never().unwrap();
+        });
+        let spans: Vec<_> = lines.iter().map(|line| &line["spans"]).collect();
+        let expected =
+            serde_json::json!([{"name": "traced", "trace_id": format!("{:032x}", 0xab)}]);
+        assert_eq!(spans, [&expected, &expected]);
     }
 
     #[test]
