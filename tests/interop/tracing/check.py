@@ -8,6 +8,7 @@ import smtplib
 import sys
 import time
 import uuid
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import httpx
@@ -78,7 +79,7 @@ async def assert_traced(names, trace_id=None):
 
     def is_wanted(path):
         steps = iter(name for name, _ in path)
-        return all(name in steps for name in names) and path[0][1] != path[-1][1]
+        return all(any(fnmatchcase(step, name) for step in steps) for name in names) and path[0][1] != path[-1][1]
 
     def all_paths():
         return [path for trace in traces() for path in paths(trace)]
@@ -126,7 +127,7 @@ async def follow_mail(session):
     arrived = await log_line(message_id_hash=hashlib.sha256(MESSAGE_ID.encode()).hexdigest()[:16], outcome="accepted")
     joined = await log_line(message="conversation has a ticket", conversation=arrived["fields"]["conversation"])
     # The workers' writes for one conversation can share a log entry, which keeps the span of only one of them.
-    to_ticket = ["receive message", "handle Open", "timer ticket_wake", "commit"]
+    to_ticket = ["receive message", "handle Open", "worker *", "timer ticket_wake", "commit"]
     await assert_traced([*to_ticket, "handle RouteConversation", "push offer", "deliver"], trace_of(arrived))
     return joined["fields"]["ticket"]
 
