@@ -14,6 +14,7 @@ use proto_internal::raft::v1::{
     ForwardCall, NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
     ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse,
 };
+use raft::PeerPath;
 use tokio::time::{Instant, timeout_at};
 
 use super::conn::CallFailure;
@@ -108,7 +109,7 @@ impl Forwarder {
     }
 
     /// Sends a request to a node and returns its response or refusal. Returns `None` if no response
-    /// arrives in time.
+    /// arrives in time. `within` allows for one link, so a call through a third node gets it twice.
     async fn try_call_node(
         &self,
         node: u64,
@@ -118,6 +119,10 @@ impl Forwarder {
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
         let conn = self.wait_for_conn(node, deadline).await?;
+        let deadline = match conn.path {
+            PeerPath::Direct => deadline,
+            PeerPath::Through(_) => deadline + within,
+        };
         let call = ForwardCall {
             group,
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ports::{LeaderClient, Leadership, StreamRequest, StreamResponse};
 use proto_api::v1::{ErrorReason, StreamConversationRequest};
-use proto_internal::raft::v1::{ForwardCall, forward_stream_request};
+use proto_internal::raft::v1::{CellReplicasRequest, ForwardCall, forward_stream_request};
 use raft::PeerPath;
 use testkit::links::{LinkFault, Links};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Forwarder;
 use super::forwarder_test::{
@@ -91,6 +91,18 @@ async fn leader_sees_the_edge_itself_behind_a_splice() {
     triangle.edge.call(indicator_call()).await.expect("the call should succeed");
     assert_eq!(*triangle.leader.edges.lock(), [EDGE]);
     assert_eq!(triangle.edge.direct_peers(), [THIRD]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_to_a_node_gets_its_timeout_once_for_each_link() {
+    let triangle = Triangle::spliced().await;
+    let within = Duration::from_secs(1);
+    for (node, links) in [(THIRD, 1), (LEADER, 2)] {
+        // The stub never answers this request.
+        let began = Instant::now();
+        assert!(triangle.edge.call_node(node, 0, CellReplicasRequest {}, within).await.is_none());
+        assert_eq!(began.elapsed(), links * within);
+    }
 }
 
 #[tokio::test(start_paused = true)]
