@@ -32,6 +32,8 @@ pub(super) struct BackupRun {
     /// When the latest backup was requested, in microseconds.
     began_us: u64,
     stop: watch::Sender<bool>,
+    /// Whether the writer has stored an attachment. It stores a customer record before each.
+    has_stored: watch::Receiver<bool>,
     writer: Option<AbortOnDrop<anyhow::Result<Vec<Written>>>>,
     /// What the writer has stored, once it has stopped.
     written: Vec<Written>,
@@ -68,20 +70,25 @@ impl ScenarioRun<'_> {
         let (env, (stop, stopped)) = (self.network.observer.env(), watch::channel(false));
         let admin = Admin::new(env, &self.injector.cluster).await?;
         let sites = self.scenario.sites.clone();
-        let writer = write(admin, self.checker.clone(), sites, stopped);
+        let (stored, has_stored) = watch::channel(false);
+        let writer = write(admin, self.checker.clone(), sites, stopped, stored);
         self.backup = Some(BackupRun {
             dir,
             began_us: 0,
             stop,
+            has_stored,
             writer: Some(env.edge.spawn("writer", writer).abort_on_drop()),
             written: Vec::new(),
         });
         Ok(())
     }
 
-    /// Creates a backup and waits until it is complete.
+    /// Creates a backup that has something of every kind, and waits until it is complete.
     pub(super) async fn back_up(&mut self) -> anyhow::Result<()> {
         let backup = self.backup.as_mut().context("no backup was prepared")?;
+        if backup.has_stored.wait_for(|has_stored| *has_stored).await.is_err() {
+            backup.stop_writer().await.context("the writer failed before the backup")?;
+        }
         backup.began_us = self.checker.now_us();
         self.backup_command(&["create"]).await
     }
@@ -223,6 +230,7 @@ async fn write(
     checker: Checker,
     sites: Vec<String>,
     stop: watch::Receiver<bool>,
+    stored: watch::Sender<bool>,
 ) -> anyhow::Result<Vec<Written>> {
     let (mut written, random) = (Vec::new(), &admin.env.random);
     for (number, site) in sites.iter().cycle().enumerate() {
@@ -242,7 +250,10 @@ async fn write(
         let conversation = checker.guarantees(|it| it.recent(random.next_u64()));
         let conversation = conversation.context("no conversation")?;
         match upload(&admin, &conversation, SMALL_FILE_BYTES, number).await {
-            Ok(attachment) => written.push((checker.now_us(), attachment)),
+            Ok(attachment) => {
+                written.push((checker.now_us(), attachment));
+                stored.send_replace(true);
+            }
             // Short-lived customers close their conversations at any moment.
             Err(error) if error.to_string().contains("CONVERSATION_CLOSED") => {}
             Err(error) => return Err(error),
