@@ -183,6 +183,9 @@ def restore(recovery_key):
     release("install", "iad")
     start("sha-0", "iad-0")
     cli("backup", "resume")
+    # The destination still names the node of the old cluster.
+    cli("backup", "configure", "--to", "/var/backups/antiphon", "--node", "fra-0")
+    cli("backup", "create")
 
 
 check_values()
