@@ -98,8 +98,8 @@ pub struct Connection {
     session: Mutex<Option<SessionToken>>,
     /// The origin to which requests go.
     current: AtomicUsize,
-    /// The origin that last answered as the current one. A change ends what waits at the others.
-    serving: watch::Sender<usize>,
+    /// The current origin, once it has answered. That ends what waits at the others.
+    serving: watch::Sender<Option<usize>>,
     answered_at: Mutex<Instant>,
     suspected: Notify,
     /// The request of the latest heartbeat.
@@ -134,7 +134,7 @@ impl Connection {
             token: Mutex::default(),
             session: Mutex::default(),
             current: AtomicUsize::new(0),
-            serving: watch::Sender::new(0),
+            serving: watch::Sender::new(Some(0)),
             answered_at: Mutex::new(Instant::now()),
             suspected: Notify::new(),
             heartbeat: Mutex::default(),
@@ -274,7 +274,7 @@ impl Connection {
             } else if checked_at - *working_since.get_or_insert(checked_at) >= wait {
                 working_since = None;
                 wait = RETURN_WAIT_MAX.min(2 * wait);
-                self.current.store(own, Ordering::Relaxed);
+                self.try_origin(own);
             }
         }
     }
@@ -318,7 +318,7 @@ impl Connection {
                 return;
             }
             if asked_at.elapsed() <= SUSPECT_AFTER {
-                self.current.store(origin, Ordering::Relaxed);
+                self.try_origin(origin);
                 return;
             }
         }
@@ -365,9 +365,15 @@ impl Connection {
         self.current.load(Ordering::Relaxed)
     }
 
+    /// Sends later requests to an origin that has yet to answer.
+    fn try_origin(&self, origin: usize) {
+        self.current.store(origin, Ordering::Relaxed);
+        self.serving.send_replace(None);
+    }
+
     fn move_to(&self, origin: usize) {
         self.current.store(origin, Ordering::Relaxed);
-        self.serving.send_if_modified(|serving| std::mem::replace(serving, origin) != origin);
+        self.serving.send_if_modified(|serving| serving.replace(origin) != Some(origin));
     }
 
     async fn retry(&self, verb: http::Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
@@ -421,7 +427,7 @@ impl Connection {
             if failure.is_network() {
                 *self.origins[origin].left_at.lock() = Some(Instant::now());
             }
-            self.current.store(self.next_origin(origin), Ordering::Relaxed);
+            self.try_origin(self.next_origin(origin));
         }
         Some(backoff)
     }
@@ -444,8 +450,9 @@ impl Connection {
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let mut serving = self.serving.subscribe();
+        let is_served_here = |serving: Option<usize>| serving.is_none_or(|it| it == origin);
         let moved =
-            async { while serving.changed().await.is_ok() && *serving.borrow() == origin {} };
+            async { while serving.changed().await.is_ok() && is_served_here(*serving.borrow()) {} };
         tokio::select! {
             biased;
             result = work => result,
@@ -649,6 +656,17 @@ mod tests {
         assert_eq!(page.next_origin(2), 1);
         sleep(2 * AVOID_SLOW).await;
         assert_eq!(page.next_origin(2), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn page_gives_up_a_request_when_it_returns_to_the_node_that_served_it() {
+        let connection = connect(Arc::new(AtomicBool::new(true)));
+        connection.move_to(FAR);
+        connection.recover(&Failure::new("QUORUM_LOST", &"no leader"), FAR, 0);
+        assert_eq!(connection.current(), NEAR);
+        let began = Instant::now();
+        connection.download("/file").await.unwrap();
+        assert!(began.elapsed() < 2 * SUSPECT_AFTER, "{:?}", began.elapsed());
     }
 
     #[tokio::test(start_paused = true)]
