@@ -3,7 +3,7 @@
 //! The merge preserves each cell's order. The page token resumes each cell exactly after the last
 //! row returned from it. `supervisor` queries the cells and `convert` merges counters.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use ports::requests::errors::invalid_page_token;
@@ -124,6 +124,12 @@ pub(super) fn list_order(one: &ConversationSummary, other: &ConversationSummary)
         ConversationState::Closed | ConversationState::Abandoned => newest_end_first(one, other),
         _ => other.age_ms.cmp(&one.age_ms),
     }
+}
+
+/// Orders the waiting conversations of different cells. Those without a position come after live chats.
+pub(super) fn first_in_line(one: &ConversationSummary, other: &ConversationSummary) -> Ordering {
+    let key = |it: &ConversationSummary| (it.position == 0, it.position, Reverse(it.waited_ms));
+    key(one).cmp(&key(other))
 }
 
 /// Orders conversations by end time, most recent first.

@@ -3,7 +3,6 @@
 //! List calls query every cell and merge the results. They report the cells that did not
 //! respond. Per-cell listings are in `cell::handlers`.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cell::handlers::convert;
@@ -215,15 +214,16 @@ impl Edge {
         let answers = self.fan_out(requests.collect(), call).await?;
         let mut result =
             GetQueueResponse { missing_cells: answers.missing, ..GetQueueResponse::default() };
-        let mut queues = Vec::new();
-        for (_, answer) in answers.responses {
+        let (mut queues, mut heads) = (Vec::new(), Vec::new());
+        for (cell, answer) in answers.responses {
             result.applied_index += answer.applied_index;
-            result.waiting.extend(answer.waiting);
+            let source = Source { cell, spelling: 0 };
+            heads.push(CellPage { source, rows: answer.waiting, next: String::new() });
             queues.push(Vec::from_iter(answer.queue));
         }
         result.queue = convert::merge_queues(queues).pop();
-        result.waiting.sort_by_key(|waiting| Reverse(waiting.waited_ms));
-        result.waiting.truncate(limits::QUEUE_HEAD_MAX);
+        let (size, order) = (limits::QUEUE_HEAD_MAX, merge_pages::first_in_line);
+        (result.waiting, _) = merge_pages::merge(&CellCursors::new(), heads, size, order);
         Ok(result)
     }
 

@@ -179,6 +179,30 @@ async fn agent_list_reports_home_cell_that_is_not_running_yet() {
 }
 
 #[tokio::test]
+async fn get_queue_keeps_the_order_of_service() {
+    let head = |rows: &[(&str, u32, u64)]| {
+        let summary = |&(id, position, waited_ms): &(&str, u32, u64)| ConversationSummary {
+            conversation_id: id.to_owned(),
+            position,
+            waited_ms,
+            ..ConversationSummary::default()
+        };
+        let waiting = rows.iter().map(summary).collect();
+        Ok(encode(&GetQueueResponse { waiting, ..GetQueueResponse::default() }))
+    };
+    let (edge, _fake) = service([
+        head(&[("requeued", 1, 1), ("third", 3, 20), ("urgent mail", 0, 70), ("mail", 0, 80)]),
+        head(&[("second", 2, 30), ("old mail", 0, 90)]),
+        head(&[]),
+    ]);
+
+    let request = GetQueueRequest { queue: "sales".to_owned() };
+    let waiting = edge.unary(Request::new(request)).await.expect("shown").waiting;
+    let ids = Vec::from_iter(waiting.iter().map(|summary| summary.conversation_id.as_str()));
+    assert_eq!(ids, ["requeued", "second", "third", "old mail", "urgent mail", "mail"]);
+}
+
+#[tokio::test]
 async fn get_queue_reports_missing_cells() {
     let shown = || Ok(encode(&GetQueueResponse::default()));
     let (edge, _fake) = service([shown(), Err(not_leader(None)), shown()]);
