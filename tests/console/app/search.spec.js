@@ -62,7 +62,6 @@ test("one search finds articles, customers, tickets and their messages, within t
   await expectAccessible(page, "palette");
   await page.keyboard.press("Escape");
   await typeInPalette(page, "");
-  await page.keyboard.press("ArrowUp");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("searchbox")).toBeFocused();
   await expectAccessible(page, "search-start");
