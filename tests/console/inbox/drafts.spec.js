@@ -209,6 +209,8 @@ test("a new mail follows its author too, and leaves the browser when they sign o
   await expectAccessible(page, "composer-idle-phone");
   await page.setViewportSize(size);
   await choose(page, "New", "New email");
+  // A draft needs a mailbox to be saved, and earlier tests have added several.
+  await page.getByRole("combobox", { name: "From" }).selectOption(desk.channels.mail);
   await textbox(page, "To").fill("clara@example.com");
   await textbox(page, "Message").click();
   await page.keyboard.type("Your voucher is ready.");
