@@ -18,7 +18,7 @@ async function openDesk(page, cluster, view) {
   const team = await createTeam(cluster, { queueOptions: "" });
   const { phone, mail } = await connectChannels(cluster, team);
   await signIn(page, cluster.urls.fra, team.agent, `/inbox/${view}`);
-  return { ...team, mailbox: (name) => phone(mail, `${name.toLowerCase()}@example.com`, name) };
+  return { ...team, mail, mailbox: (name) => phone(mail, `${name.toLowerCase()}@example.com`, name) };
 }
 
 /** Follows the requests that leave the browser, which those that its cache answers do not. */
@@ -233,9 +233,11 @@ test("a kept thread is dropped when its customer is erased", async ({ page, clus
   const desk = await openDesk(page, cluster, "unassigned");
   await desk.mailbox("Ann").write("Where is my coat?", { subject: "Coat" });
   await desk.mailbox("Erin").write("Where is my parcel?", { subject: "Parcel" });
-  const opened = page.waitForResponse("**/GetThread");
   await openRow(page, "Parcel");
-  const { customerId } = (await (await opened).json()).customer.customer;
+  const identity = { account: desk.mail, address: "erin@example.com" };
+  const profile = () => cluster.api("CustomerService/GetCustomer", { identity });
+  await expect(profile).toPass({ timeout: 20_000 });
+  const { customerId } = (await profile()).customer;
   await openRow(page, "Coat");
   await cluster.api("CustomerService/EraseCustomer", { requestId: newId(), customerId, reason: "Asked for it" });
   await expect(rows(page)).toHaveCount(1, { timeout: 60_000 });
