@@ -10,11 +10,12 @@ test("a customer over their budget is told so, and keeps their text", async ({ p
   await send(widget, "Hello");
   await expect(widget.getByText("Your place in line")).toBeVisible();
 
-  // A write counts even if it is refused later, so these need no conversation.
+  // A write counts even if it is refused later, so these need no conversation. Each node has its own budgets, and the
+  // widget calls the site of its account.
   const visit = { account: team.account, identityJwt: jwt("Jo") };
   const { token } = await cluster.api("AuthService/CreateVisitorToken", visit);
   const write = async () => {
-    const response = await page.request.post(`${cluster.url}/antiphon.api.v1.ConversationService/Send`, {
+    const response = await page.request.post(`${cluster.urls.fra}/antiphon.api.v1.ConversationService/Send`, {
       headers: { authorization: `Bearer ${token}` },
       data: { requestId: newId(), conversationId: "c1-999999", text: "a".repeat(60_000) },
     });
