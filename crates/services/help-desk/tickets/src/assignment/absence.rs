@@ -66,6 +66,13 @@ impl Edit<'_> {
             return;
         }
 
+        // The engine has already opened a removed agent's chat or call to everyone. A route would take it
+        // from a colleague who accepts it in the meantime.
+        let is_requeued = self.state.is_live() && self.state.handling() == Handling::Interrupted;
+        if is_requeued && self.policy.agent_of(&self.ticket.assignee).is_empty() {
+            self.route.follow_assignee("");
+        }
+
         let is_dormant_import = self.state.is_dormant() && self.record.imported.is_some();
         let unassign = TicketChanges { assignee: Some(String::new()), ..TicketChanges::default() };
         self.acting_as(Actor::system(), |edit| edit.apply(&unassign));

@@ -36,7 +36,7 @@ impl Edit<'_> {
         let is_by_staff = self.actor.kind == ActorKind::Staff;
         // A rule that repeats the assignment for every message must not put off the release.
         if is_by_staff || name != self.ticket.assignee {
-            if self.ticket.released {
+            if self.ticket.released && !name.is_empty() {
                 self.route.reassign();
             }
             // The bot must not resolve a ticket that a person has taken over.

@@ -128,6 +128,23 @@ async fn accept_that_crosses_an_assignment_is_ignored_but_survives_a_new_priorit
 }
 
 #[tokio::test(start_paused = true)]
+async fn removal_of_an_agent_sends_their_requeued_chat_no_route_that_could_cross_an_accept() {
+    let removed = AgentId::new("li-wei").unwrap();
+    let fixture = Fixture::start();
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    fixture.engine.pick(&conversation, removed.as_str()).unwrap();
+    fixture.engine.requeue(&conversation, Change::Requeued, "");
+    fixture.pass(0).await;
+    assert_eq!(fixture.ticket(&id).await.assignee, removed.as_str());
+    let before = route_of(&fixture, &id).await.assignment_revision;
+
+    fixture.edit_routing(|routing| drop(routing.agents.remove(&removed)));
+    fixture.pass(1).await;
+    assert_eq!(fixture.ticket(&id).await.assignee, "");
+    assert_eq!(route_of(&fixture, &id).await.assignment_revision, before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn agent_who_sits_on_a_message_loses_it_after_five_minutes() {
     let fixture = Fixture::start();
     let (conversation, id) = ask(&fixture, MESSENGER).await;
