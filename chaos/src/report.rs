@@ -256,7 +256,11 @@ impl ScenarioReport {
     fn missed(&self, limits: &BTreeMap<String, f64>) -> Vec<String> {
         let miss = |(name, most): (&String, &f64)| match self.metric(name) {
             None => Some(format!("{name} was not measured")),
-            Some(is) if is > *most => Some(format!("{name} is {is:.1}, limit {most}")),
+            Some(is) if is > *most => {
+                // Ratios and indexes have limits such as 0.05.
+                let decimals = if is < 10.0 { 3 } else { 1 };
+                Some(format!("{name} is {is:.decimals$}, limit {most}"))
+            }
             Some(_) => None,
         };
         limits.iter().filter_map(miss).collect()
