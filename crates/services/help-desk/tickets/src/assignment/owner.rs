@@ -36,6 +36,7 @@ impl Edit<'_> {
         let is_by_staff = self.actor.kind == ActorKind::Staff;
         // A rule that repeats the assignment for every message must not put off the release.
         if is_by_staff || name != self.ticket.assignee {
+            // A released ticket's conversation is open to everyone, so it must learn of any assignee.
             if self.ticket.released && !name.is_empty() {
                 self.route.reassign();
             }
